@@ -42,7 +42,7 @@ pub struct VersionSpec {
     /// The paths of the package that persist across versions. None is below another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<KeptPath>,
-    /// The limits for its logs, if the manifest sets them.
+    /// The limits for the application's logs, if the manifest sets them.
     pub logs: Option<LogRetention>,
     /// How to build the package from the source. Without this, the source is the package.
     #[serde(default)]
@@ -55,7 +55,7 @@ pub struct VersionSpec {
     /// The services, in the order of the manifest. Their names are unique.
     #[serde(default)]
     pub services: Vec<ServiceSpec>,
-    /// True if its pages and its error rate are not compared with those of the release before it.
+    /// True if the release's pages and its error rate are not compared with those of the release before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_comparison: bool,
     /// True if a deployment of other code backs up the data first, and returns to it if it fails.
@@ -197,7 +197,7 @@ pub struct InstanceTypeSpec {
     /// Which nodes may run the instances.
     #[serde(default)]
     pub placement: PlacementSpec,
-    /// Its network and its system packages.
+    /// The type's network and its system packages.
     #[serde(default, skip_serializing_if = "SandboxSpec::is_usual")]
     pub sandbox: SandboxSpec,
     /// The hostnames whose requests go to the current version.
@@ -377,7 +377,7 @@ impl HttpsSpec {
 /// The limits for the logs of an application on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogRetention {
-    /// The size of the logs of all its instances together, including those that are gone.
+    /// The size of the logs of all the application's instances together, including those that are gone.
     pub bytes: u64,
     /// The age after which lines are removed.
     pub age: Span,
@@ -400,7 +400,7 @@ pub struct Limits {
     pub cpu_milli: Option<u32>,
     /// The number of processes and threads.
     pub pids: Option<u32>,
-    /// Disk space for what it writes in addition to its package, in bytes.
+    /// Disk space for what the instance writes in addition to its package, in bytes.
     pub disk: Option<u64>,
 }
 
@@ -480,7 +480,7 @@ pub struct ServiceSpec {
     /// The major version of PostgreSQL for a new managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
-    /// True if its managed server or its directory has a standby.
+    /// True if the service's managed server or its directory has a standby.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
 }

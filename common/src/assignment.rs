@@ -45,7 +45,8 @@ pub struct Assignment {
     /// instances no longer than this. Zero if the pacemaker does not send it.
     #[serde(default)]
     pub node_ttl: Span,
-    /// The Raft term of the leader that created it. Hearts refuse a term older than one that they have seen.
+    /// The Raft term of the leader that created the assignment. Hearts refuse a term older than one that they have
+    /// seen.
     pub term: u64,
     /// The log index of its last change.
     pub generation: Generation,
@@ -71,7 +72,7 @@ pub struct Assignment {
 }
 
 /// Precedes the number of deletions in the name of a directory. Service names cannot contain it.
-const DELETIONS: char = '@';
+const DELETION_COUNT_SEPARATOR: char = '@';
 
 /// The directory for files that restores replaced, next to the directories of the application's services. No service
 /// can have this name.
@@ -83,20 +84,20 @@ pub const TEMPORARY_COPY: u64 = 0;
 /// The directory in [`REPLACED_FILES`] for a copy of all directories: its files on the node that receives it, and its
 /// index on the one that sends it. Each standby has its own number.
 pub fn copy_directory(number: u64) -> String {
-    format!("{DELETIONS}copy-{number}")
+    format!("{DELETION_COUNT_SEPARATOR}copy-{number}")
 }
 
 /// The name of a service's directory on its node. It never repeats the name of a deleted one.
 pub fn directory_name(service: &ServiceName, deletions: u32) -> String {
     match deletions {
         0 => service.to_string(),
-        count => format!("{service}{DELETIONS}{count}"),
+        count => format!("{service}{DELETION_COUNT_SEPARATOR}{count}"),
     }
 }
 
 /// The service that a directory with this name belongs to.
 pub fn service_of_directory(name: &str) -> &str {
-    name.split_once(DELETIONS).map_or(name, |(service, _)| service)
+    name.split_once(DELETION_COUNT_SEPARATOR).map_or(name, |(service, _)| service)
 }
 
 /// An instance that a node should have.
@@ -146,7 +147,7 @@ pub struct AssignedInstance {
     /// The directories of its services (`paasmaker.service.filesystem`), named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
-    /// Its directories on shared storage.
+    /// The instance's directories on shared storage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,
     /// The paths of its package that persist across versions.
@@ -159,14 +160,14 @@ pub struct AssignedInstance {
     /// True if its system calls are filtered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub filters_calls: bool,
-    /// The limits for its application's logs, if they are not the default.
+    /// The limits for the application's logs, if they are not the default.
     pub logs: Option<LogRetention>,
     /// The health probes, in addition to listening on the port.
     #[serialize_always]
     pub health: Option<HealthSpec>,
     /// How to stop it.
     pub stop: StopSpec,
-    /// How long it may take until it listens on its port and its health path responds.
+    /// How long the instance may take until it listens on its port and its health path responds.
     pub start_timeout: Span,
     /// How long a standalone process must run until it is considered started.
     pub standalone_wait: Span,
@@ -426,15 +427,15 @@ pub struct MissingProgram {
 pub struct InstanceReport {
     /// The ID of the instance.
     pub id: InstanceId,
-    /// Its state on this node.
+    /// The instance's state on this node.
     pub state: InstanceState,
-    /// Its port, once it has one.
+    /// The instance's port, once it has one.
     #[serde(default)]
     pub port: Option<u16>,
     /// The process ID, while it is running.
     #[serde(default)]
     pub pid: Option<u32>,
-    /// How many times the heart has restarted it since it last ran properly.
+    /// How many times the heart has restarted the instance since it last ran properly.
     #[serde(default)]
     pub restarts: u32,
     /// Why it failed, if the state is [`InstanceState::Failed`]. For an instance that is running again, why it was
@@ -444,7 +445,7 @@ pub struct InstanceReport {
     /// The failing response of its health path. It is running, but requests should go to other instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
-    /// The resources that it uses, if it is running and its node can measure them.
+    /// The resources that the instance uses, if it is running and its node can measure them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }
@@ -456,7 +457,7 @@ pub struct Usage {
     pub memory: u64,
     /// Recent processor time, in thousandths of a core.
     pub cpu_milli: u64,
-    /// What it has written in addition to its package, in bytes.
+    /// What the instance has written in addition to its package, in bytes.
     pub disk: u64,
     /// How many processes of this run were killed for exceeding the memory limit.
     #[serde(default)]
@@ -518,7 +519,7 @@ pub struct BuildReport {
     pub is_release_command: bool,
     /// How far the build has got.
     pub state: BuildState,
-    /// The tools that it has chosen so far. For one without a toolchain, it uses the node's program.
+    /// The tools that the build has chosen so far. For a tool without a toolchain, the build uses the node's program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tools: Vec<ToolSpec>,
 }
@@ -584,7 +585,7 @@ pub struct RouterReport {
     /// a pacemaker has asked about. Other instances are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reached: BTreeMap<InstanceId, bool>,
-    /// The ports that it listens on; none if the router does not report them.
+    /// The router's listening ports; none if the router does not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<RouterPorts>,
     /// The TCP ports of applications on which it cannot listen.

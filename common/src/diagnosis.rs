@@ -27,7 +27,7 @@ const DATABASES: [Database; 4] = [
 ];
 
 /// Python modules whose packages have other names.
-const PACKAGES: [(&str, &str); 8] = [
+const PACKAGES_BY_PYTHON_MODULE: [(&str, &str); 8] = [
     ("psycopg2", "psycopg2-binary"),
     ("psycopg", "psycopg[binary]"),
     ("MySQLdb", "mysqlclient"),
@@ -41,7 +41,7 @@ const PACKAGES: [(&str, &str); 8] = [
 /// An application that failed.
 #[derive(Clone, Copy, Debug)]
 pub struct Failed<'a> {
-    /// Its name as an argument of `pm`.
+    /// The application's name as an argument of `pm`.
     pub application: &'a str,
     /// The plugins of its services.
     pub services: &'a [String],
@@ -226,7 +226,7 @@ fn missing_package(failed: &Failed<'_>) -> Option<String> {
                 format!("this version of Python has no `{module}`: write 3.11 in the file .python-version")
             }
             "pkg_resources" => "`pkg_resources` is not installed: add `setuptools<81` to the requirements".to_owned(),
-            _ if let Some((_, package)) = PACKAGES.iter().find(|(name, _)| *name == module) => {
+            _ if let Some((_, package)) = PACKAGES_BY_PYTHON_MODULE.iter().find(|(name, _)| *name == module) => {
                 format!("the module `{module}` is missing: add `{package}` to the requirements")
             }
             _ => format!("the module `{module}` is missing: add its package to the requirements, or commit it"),

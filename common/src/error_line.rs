@@ -26,11 +26,11 @@ pub fn error_line(output: &str) -> Option<String> {
 
 /// True if a line of a log reports an error. This is stricter than [`error_line`], because the program may be healthy.
 pub fn is_error(line: &str) -> bool {
-    const LEVELS: [&str; 5] = ["ERROR", "FATAL", "CRITICAL", "Traceback", "panicked"];
-    const LABELS: [&str; 5] = ["error:", "fatal:", "panic:", "[error]", "level=error"];
+    const ERROR_LEVELS: [&str; 5] = ["ERROR", "FATAL", "CRITICAL", "Traceback", "panicked"];
+    const ERROR_LABELS: [&str; 5] = ["error:", "fatal:", "panic:", "[error]", "level=error"];
     is_exception(line)
-        || line.split([' ', '\t', ':', '=', '"', '[', ']', '.']).any(|word| LEVELS.contains(&word))
-        || line.split(' ').any(|word| LABELS.contains(&word))
+        || line.split([' ', '\t', ':', '=', '"', '[', ']', '.']).any(|word| ERROR_LEVELS.contains(&word))
+        || line.split(' ').any(|word| ERROR_LABELS.contains(&word))
         || line.contains(r#""level":"error""#)
 }
 

@@ -22,9 +22,9 @@ pub const DIRECTORY: &str = ".runtimes";
 /// A language that builds can fetch.
 #[derive(Debug)]
 pub struct FetchableLanguage {
-    /// Its runtime.
+    /// The language's runtime.
     pub plugin: &'static str,
-    /// Its name in commands and paths.
+    /// The language's name in commands and paths.
     pub name: &'static str,
     /// The runtime whose package manager downloads it.
     pub fetched_with: &'static str,

@@ -111,7 +111,7 @@ pub struct GoneInstance {
     pub instance_type: InstanceTypeName,
     /// The version that it belonged to.
     pub version: VersionNumber,
-    /// The node that it ran on, which has its log.
+    /// The node that the instance ran on, which has its log.
     pub node: NodeId,
     /// When it was removed.
     pub at: Timestamp,

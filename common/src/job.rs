@@ -282,7 +282,7 @@ pub struct Job {
     /// The user or token that requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The jobs that it has begun as its parts, each with a log of its own.
+    /// The jobs that this job has started as its parts, each with its own log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<JobId>,
     /// The job that it is a part of.

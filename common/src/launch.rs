@@ -50,7 +50,7 @@ pub enum LaunchError {
 /// # Errors
 /// The first fault in the command.
 pub fn arguments(launch_command: &str, port: Option<u16>) -> Result<Vec<String>, LaunchError> {
-    words(launch_command)?.iter().map(|word| substitute(word, port)).collect()
+    words(launch_command)?.iter().map(|word| substitute_port(word, port)).collect()
 }
 
 /// Splits a command that a user entered into words like a POSIX shell, without replacing anything.
@@ -163,7 +163,7 @@ fn double_quoted(characters: &mut Chars<'_>, word: &mut Word) -> Result<(), Laun
     Err(LaunchError::OpenQuote { quote: '"' })
 }
 
-fn substitute(word: &str, port: Option<u16>) -> Result<String, LaunchError> {
+fn substitute_port(word: &str, port: Option<u16>) -> Result<String, LaunchError> {
     let mut result = String::with_capacity(word.len());
     let mut rest = word;
     while let Some((before, from_percent)) = rest.find('%').and_then(|index| rest.split_at_checked(index)) {

@@ -75,7 +75,7 @@ pub struct CheckedManifest {
     pub scaled: BTreeSet<InstanceTypeName>,
     /// The secret settings to generate, unless they are set.
     pub secrets: BTreeMap<String, SecretFormat>,
-    /// Its questions and first steps, if it is a recipe.
+    /// The manifest's questions and first steps, if it is a recipe.
     pub recipe: Option<Recipe>,
 }
 

@@ -29,16 +29,17 @@ pub struct Mesh {
 /// A node in the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MeshNode {
-    /// The address of its instances and of its tunnel.
+    /// The address of the node's instances and of its tunnel.
     pub address: IpAddr,
-    /// Its ports, if it has a tunnel.
+    /// The node's ports, if it has a tunnel.
     pub ports: Option<TunnelPorts>,
 }
 
 /// The ports of a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TunnelPorts {
-    /// The port on which it listens. It is among those of instances, which firewalls between the nodes already allow.
+    /// The tunnel's listening port. It is in the instances' port range, which firewalls between the nodes already
+    /// allow.
     pub tunnel: u16,
     /// The ports to which it leads.
     pub instances: RangeInclusive<u16>,
@@ -47,7 +48,7 @@ pub struct TunnelPorts {
 /// The state of a tunnel, as its node reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TunnelStatus {
-    /// Its ports, unless it could not listen.
+    /// The tunnel's ports, unless it could not listen.
     pub ports: Option<TunnelPorts>,
     /// True if all new connections from this node to the instances of others are encrypted.
     pub is_encrypting: bool,

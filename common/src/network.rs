@@ -123,9 +123,9 @@ pub fn list(addresses: &[impl fmt::Display]) -> String {
 
 /// True for an address that the internet cannot reach.
 pub fn is_private(address: IpAddr) -> bool {
-    const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 \
+    const PRIVATE_NETWORKS: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 \
          198.18.0.0/15 ::1 fc00::/7 fe80::/10";
-    PRIVATE.split(' ').any(|network| network.parse().is_ok_and(|network: Network| network.contains(address)))
+    PRIVATE_NETWORKS.split(' ').any(|network| network.parse().is_ok_and(|network: Network| network.contains(address)))
 }
 
 #[cfg(test)]

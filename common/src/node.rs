@@ -57,7 +57,7 @@ pub struct NodeDescription {
     /// The runtime plugins, with the versions that the node has of each; empty for a node without a heart.
     #[serde(default)]
     pub runtimes: BTreeMap<PluginName, Vec<String>>,
-    /// Its part in builds.
+    /// The node's capacity for builds.
     #[serde(default, skip_serializing_if = "BuildCapacity::is_default")]
     pub builds: BuildCapacity,
 }
@@ -65,7 +65,7 @@ pub struct NodeDescription {
 /// The part that a node has in builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BuildCapacity {
-    /// The number of builds that it runs at once; 0 excludes it from builds.
+    /// The number of builds that the node runs at once; 0 excludes it from builds.
     pub at_once: u16,
     /// True if it is preferred for builds, and gets no instances.
     pub is_reserved: bool,
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    /// The URL of its API at its first public address.
+    /// The URL of the node's API at its first public address.
     pub fn public_api(&self) -> Option<String> {
         let (scheme, rest) = self.description.api.split_once("://")?;
         let port = rest.trim_end_matches('/').rsplit_once(':')?.1.parse().ok()?;

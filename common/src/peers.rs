@@ -16,7 +16,7 @@ pub struct AssignedNetwork {
     /// The ports of its program to which routers forward TCP connections.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp_ports: Vec<u16>,
-    /// Its own names.
+    /// The process's own names.
     pub names: Vec<String>,
     /// The other types and the services that it reaches by name.
     pub peers: Vec<Peer>,
@@ -37,11 +37,11 @@ pub struct AssignedNetwork {
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
-    /// Its names, the usual one first.
+    /// The peer's names, the usual one first.
     pub names: Vec<String>,
-    /// Its port under these names.
+    /// The peer's port under these names.
     pub port: u16,
-    /// Its current addresses, each as `HOST:PORT`.
+    /// The peer's current addresses, each as `HOST:PORT`.
     pub targets: Vec<String>,
     /// True if connections must be closed when its target changes, because the old one may be dead or replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -61,10 +61,10 @@ pub struct Peer {
 /// An instance of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerInstance {
-    /// Its ID.
+    /// The instance's ID.
     pub id: InstanceId,
     /// The address of its node.
     pub node: IpAddr,
-    /// Its allocated port, unless it is standalone.
+    /// The instance's allocated port, unless it is standalone.
     pub port: Option<u16>,
 }

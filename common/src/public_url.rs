@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The default ports, which browsers leave out.
-const HTTP: u16 = 80;
-const HTTPS: u16 = 443;
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
 /// The public ports of the routers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -26,9 +26,9 @@ impl RouterPorts {
     pub fn url(self, hostname: &str, has_certificate: bool) -> String {
         let https = if has_certificate { self.https } else { None };
         match https {
-            Some(HTTPS) => format!("https://{hostname}/"),
+            Some(HTTPS_PORT) => format!("https://{hostname}/"),
             Some(port) => format!("https://{hostname}:{port}/"),
-            None if self.http == HTTP => format!("http://{hostname}/"),
+            None if self.http == HTTP_PORT => format!("http://{hostname}/"),
             None => format!("http://{hostname}:{}/", self.http),
         }
     }

@@ -5,7 +5,7 @@ mod advisories;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::advisories::{CURRENT, ENDED, HOLES};
+use self::advisories::{CURRENT_VERSIONS, ENDS_OF_SUPPORT, SECURITY_HOLES};
 use crate::id::ApplicationName;
 use crate::time::{Span, Timestamp};
 
@@ -15,13 +15,13 @@ const REVIEW_AGE_MAX: Span = Span::seconds(90 * 24 * 3_600);
 /// The section `recipe` of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipe {
-    /// Its name and version.
+    /// The recipe's name and version.
     pub id: RecipeVersion,
     /// The day on which its version and the advisories were last looked at.
     pub reviewed: Option<Timestamp>,
-    /// True if it was only run with a stand-in for its program.
+    /// True if the recipe was only run with a stand-in for its program.
     pub is_untried: bool,
-    /// The name of its program, as its makers write it.
+    /// The name of the recipe's program, as its makers write it.
     pub title: String,
     /// One line for the list of recipes.
     pub description: String,
@@ -80,7 +80,7 @@ impl RecipeVersion {
 
     /// The version in the catalog of `pm`, if that is newer.
     pub fn newer_built_in(&self) -> Option<&'static str> {
-        let (_, current) = CURRENT.into_iter().find(|(name, _)| self.name.as_str() == *name)?;
+        let (_, current) = CURRENT_VERSIONS.into_iter().find(|(name, _)| self.name.as_str() == *name)?;
         (numbers(current) > numbers(&self.version)).then_some(current)
     }
 
@@ -88,7 +88,7 @@ impl RecipeVersion {
     pub fn security_warning(&self) -> Option<String> {
         let Self { name, version, .. } = self;
         let hole =
-            HOLES.iter().find(|hole| name.as_str() == hole.recipe && numbers(version) < numbers(hole.fixed_in))?;
+            SECURITY_HOLES.iter().find(|hole| name.as_str() == hole.recipe && numbers(version) < numbers(hole.fixed_in))?;
         let effect = hole.effect;
         Some(format!("{name} {version} has a known vulnerability: {effect}"))
     }
@@ -96,7 +96,7 @@ impl RecipeVersion {
     /// The warnings about a known security hole, and about support that has ended.
     pub fn warnings(&self, now: Timestamp) -> Vec<String> {
         let Self { name, version, supported_until } = self;
-        let listed_end = ENDED.iter().find(|end| name.as_str() == end.recipe && version == end.version);
+        let listed_end = ENDS_OF_SUPPORT.iter().find(|end| name.as_str() == end.recipe && version == end.version);
         let end = supported_until.or_else(|| parse_day(listed_end?.day)).filter(|end| *end < now);
         let support_warning = end.map(|end| format!("{name} {version} has had no security fixes since {}", day(end)));
 

@@ -52,7 +52,7 @@ impl RuntimeSpec {
 }
 
 impl VersionSpec {
-    /// The runtimes of its build and of its types.
+    /// The runtimes of the version's build and of its types.
     pub fn runtimes(&self) -> impl Iterator<Item = &RuntimeSpec> {
         let build = self.prepare.iter().flat_map(|prepare| &prepare.runtime);
         build.chain(self.instance_types.iter().map(|spec| &spec.runtime))

@@ -45,7 +45,7 @@ pub struct ServerRole {
     pub node: NodeId,
     /// The length of a lease.
     pub lease: Span,
-    /// Its work in this role.
+    /// The server's work in this role.
     pub duty: ServerDuty,
 }
 
@@ -56,13 +56,14 @@ pub enum ServerDuty {
     /// It serves without a lease, because no standby is wanted.
     #[default]
     Single,
-    /// It serves while the leader confirms that it may, and watches the standby that is catching up, if there is one.
+    /// The server serves while the leader confirms that it may, and watches the standby that is catching up, if there
+    /// is one.
     Alone(Option<Partner>),
     /// It serves while this standby renews its lease. Commits wait for the standby.
     Paired(Partner),
     /// It streams from this primary.
     Standby(Partner),
-    /// It deletes its data, which this primary has replaced.
+    /// The server deletes its data, which this primary has replaced.
     Retired(Partner),
 }
 
@@ -76,9 +77,9 @@ impl ServerDuty {
 /// The other server of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partner {
-    /// Its node.
+    /// The partner's node.
     pub node: NodeId,
-    /// Its address.
+    /// The partner's address.
     pub address: SocketAddr,
 }
 
@@ -109,15 +110,15 @@ pub enum SupervisorRequest {
 pub struct ServerStatus {
     /// The epoch of its role.
     pub epoch: u64,
-    /// True if its role is that of a primary.
+    /// True if the server's role is primary.
     pub is_primary: bool,
-    /// Its progress in that role.
+    /// The server's progress in that role.
     pub stage: ServerStage,
-    /// The major version of its data, if it has any.
+    /// The major version of the server's data, if it has any.
     pub major: Option<u32>,
     /// True while a lease that it has granted to a primary is running.
     pub has_granted_lease: bool,
-    /// Why it cannot do its work, such as a full disk.
+    /// Why the server cannot do its work, such as a full disk.
     pub trouble: Option<String>,
 }
 

@@ -133,7 +133,7 @@ pub struct FetchResult {
 pub struct ForgeTask {
     /// The repository and its credentials.
     pub repository: FetchTask,
-    /// What to do there.
+    /// The action to perform at the forge.
     pub action: ForgeAction,
 }
 
@@ -163,9 +163,9 @@ pub struct ForgeResult {
     pub forge: Option<Forge>,
     /// The newest commit.
     pub commit: Option<String>,
-    /// Its checks.
+    /// The commit's checks.
     pub checks: Checks,
-    /// Its parent, if it has no checks and is not a merge.
+    /// The commit's parent, if it has no checks and is not a merge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
     /// True if a check of that parent has failed, or has not ended.

@@ -80,7 +80,7 @@ pub struct Route {
 pub struct WeightedRoute {
     /// The release.
     pub version: VersionNumber,
-    /// Its share of the visitors, from 1 to 99.
+    /// The route's share of the visitors, from 1 to 99.
     pub percent: u32,
     /// The route, with the rules of that release.
     pub route: Route,
@@ -117,11 +117,11 @@ pub struct Backend {
     pub version: VersionNumber,
     /// The address and port that it listens on.
     pub address: SocketAddr,
-    /// True while its queue of connections is full. It is silent like a dead machine then, but it answers what it has
-    /// accepted.
+    /// True while the backend's queue of connections is full. It is silent like a dead machine then, but it answers
+    /// what it has accepted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overloaded: bool,
-    /// Set if it sleeps while it gets no requests.
+    /// Set if the backend sleeps while it gets no requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep: Option<Sleep>,
 }

@@ -57,7 +57,7 @@ pub struct RulesSpec {
     /// The ports on which routers accept connections for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tcp: Vec<TcpService>,
-    /// Its protocol, limits and other forwarding options.
+    /// The type's protocol, limits and other forwarding options.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forwarding: Forwarding,
 }
@@ -69,7 +69,7 @@ pub struct PathRoute {
     pub path: String,
     /// The type that gets the requests.
     pub to: InstanceTypeName,
-    /// The application of that type, if it is another one of the workspace.
+    /// The application of that type, if it is another application in the workspace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub application: Option<ApplicationName>,
     /// True if the type gets the path without this beginning.
@@ -122,7 +122,7 @@ pub struct RequestLimits {
     /// The requests in progress.
     #[serde(default, skip_serializing_if = "is_default")]
     pub concurrent: Option<u32>,
-    /// The requests that may wait for one of those to end.
+    /// The number of requests that may wait for a running request to end.
     #[serde(default, skip_serializing_if = "is_default")]
     pub queue: u32,
 }

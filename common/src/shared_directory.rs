@@ -27,7 +27,7 @@ pub const CLIENT_FOLDERS: &str = "/run/paasmaker/shared";
 /// Storage that an administrator offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedStorage {
-    /// Its mount point on every node.
+    /// The storage's mount point on every node.
     pub mount_point: String,
     /// The ID of the cluster, because other clusters may use the same storage.
     pub cluster: String,

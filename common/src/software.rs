@@ -11,7 +11,7 @@ pub struct Software {
     pub names: &'static [&'static str],
     /// The runtime that a node with it offers.
     pub runtime: Option<&'static str>,
-    /// Its parts.
+    /// The software's parts.
     pub parts: &'static [Part],
 }
 
@@ -131,7 +131,7 @@ impl Software {
         self.runtime.is_none() || self.is_offered_by(node)
     }
 
-    /// Its usual name.
+    /// The software's usual name.
     pub fn name(&self) -> &'static str {
         self.names.first().copied().unwrap_or_default()
     }

@@ -58,7 +58,7 @@ pub struct Toolchain {
     pub version: String,
     /// The processors that it runs on, such as `x86_64`.
     pub architecture: String,
-    /// Its files.
+    /// The toolchain's files.
     pub package: PackageReference,
 }
 
@@ -96,7 +96,7 @@ pub struct ToolView {
     /// A newer patch release that the release's request allows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newer: Option<String>,
-    /// The command that upgrades it, if it is the program of a managed server.
+    /// The command that upgrades the tool, if it is the program of a managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_command: Option<String>,
 }
@@ -116,7 +116,7 @@ impl ToolView {
         Some(format!("the project asks for `{wanted}`, so change that and deploy"))
     }
 
-    /// The reason to update it, if there is one.
+    /// The reason to update the tool, if there is one.
     pub fn concern(&self) -> Option<String> {
         if self.has_ended {
             return Some("past its end of life".to_owned());
@@ -152,7 +152,7 @@ pub fn directory(name: &str, version: &str) -> String {
 }
 
 impl Toolchain {
-    /// Its directory in a sandbox.
+    /// The toolchain's directory in a sandbox.
     pub fn directory(&self) -> String {
         directory(&self.name, &self.version)
     }

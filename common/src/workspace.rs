@@ -34,7 +34,7 @@ pub struct Workspace {
     /// The limits on what its applications use together.
     #[serde(default, skip_serializing_if = "WorkspaceLimits::is_empty")]
     pub limits: WorkspaceLimits,
-    /// Variables for all its applications. They replace those of manifests, and settings replace them.
+    /// Variables for all applications in the workspace. They override manifests, and settings override them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub variables: BTreeMap<VariableName, String>,
     /// The rules for its applications.

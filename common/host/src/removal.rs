@@ -61,8 +61,8 @@ impl TreeRemoval {
             }
 
             was_empty = false;
-            if !unlink(self.top.as_fd(), name)? {
-                self.empty(name)?;
+            if !unlink_unless_directory(self.top.as_fd(), name)? {
+                self.empty_directory(name)?;
                 match unlinkat(&self.top, name, AtFlags::REMOVEDIR) {
                     // An entry was missed because the directory changed. The next round removes it.
                     Ok(()) | Err(Errno::NOTEMPTY | Errno::NOENT) => {}
@@ -75,7 +75,7 @@ impl TreeRemoval {
     }
 
     /// Removes the files of a top-level directory, and moves its directories up.
-    fn empty(&mut self, name: &std::ffi::CStr) -> io::Result<()> {
+    fn empty_directory(&mut self, name: &std::ffi::CStr) -> io::Result<()> {
         let directory = match open_for_removal(&self.top, name) {
             Err(Errno::NOENT) => return Ok(()),
             directory => directory?,
@@ -84,7 +84,7 @@ impl TreeRemoval {
         for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let name = entry.file_name();
-            if is_self_or_parent(name.to_bytes()) || unlink(directory.as_fd(), name)? {
+            if is_self_or_parent(name.to_bytes()) || unlink_unless_directory(directory.as_fd(), name)? {
                 continue;
             }
             match unlinkat(&directory, name, AtFlags::REMOVEDIR) {
@@ -118,7 +118,7 @@ impl TreeRemoval {
 }
 
 /// Removes an entry unless it is a directory; returns false if it is.
-fn unlink(directory: BorrowedFd<'_>, name: &std::ffi::CStr) -> io::Result<bool> {
+fn unlink_unless_directory(directory: BorrowedFd<'_>, name: &std::ffi::CStr) -> io::Result<bool> {
     match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(true),
         Err(Errno::ISDIR) => Ok(false),
@@ -163,7 +163,7 @@ mod tests {
     use rustix::fs::mkdirat;
 
     /// Creates nested directories, deeper than any path can name.
-    fn nest(top: &Path, levels: usize) {
+    fn create_nested_directories(top: &Path, levels: usize) {
         let mut deepest = open_directory(CWD, top).unwrap();
         for _ in 0..levels {
             mkdirat(&deepest, "d", Mode::RWXU).unwrap();
@@ -180,7 +180,7 @@ mod tests {
             if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() };
         let target = temp_dir.path().join("doomed");
         fs::create_dir(&target).unwrap();
-        nest(&target, 15_000);
+        create_nested_directories(&target, 15_000);
 
         // Less stack than any thread of the heart has.
         let path = target.clone();

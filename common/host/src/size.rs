@@ -8,7 +8,7 @@ use std::path::Path;
 pub fn directory_size(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     /// The unit of `st_blocks`.
-    const BLOCK: u64 = 512;
+    const BLOCK_BYTES: u64 = 512;
 
     let mut pending = vec![directory.to_owned()];
     let mut bytes = 0_u64;
@@ -25,7 +25,7 @@ pub fn directory_size(directory: &Path) -> u64 {
                 continue;
             }
 
-            bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK));
+            bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK_BYTES));
             if metadata.is_dir() {
                 pending.push(entry.path());
             }

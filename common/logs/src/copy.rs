@@ -1,4 +1,4 @@
-//! Moves output with its times from one machine to another.
+//! Moves log output and its timestamps from one machine to another.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};

@@ -71,7 +71,7 @@ fn expression(text: &str) -> String {
 pub struct LastLines {
     /// By position, and then by arrival, because requests may share a position.
     lines: BTreeMap<(LinePosition, u64), LogLine>,
-    arrivals: u64,
+    arrival_count: u64,
     bytes: usize,
     limit: usize,
 }
@@ -103,8 +103,8 @@ impl LastLines {
 
     /// Adds a line; false if it is too old to be kept.
     pub fn push(&mut self, line: LogLine) -> bool {
-        let key = (line.position(), self.arrivals);
-        self.arrivals += 1;
+        let key = (line.position(), self.arrival_count);
+        self.arrival_count += 1;
         self.bytes += line.line.len();
         self.lines.insert(key, line);
 

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use host::remove_if_present;
 
-const PREFIX: &str = "output-";
-const SUFFIX: &str = ".log";
+const FILE_PREFIX: &str = "output-";
+const FILE_SUFFIX: &str = ".log";
 
 /// The most retries of a read whose segment was removed by rotation before it could be opened.
 ///
@@ -166,7 +166,7 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
     for entry in entries {
         let entry = entry?;
         let start =
-            entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok());
+            entry.file_name().to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.strip_suffix(FILE_SUFFIX)?.parse().ok());
         if let Some(start) = start {
             segments.push(Segment { start, path: entry.path() });
         }
@@ -178,7 +178,7 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
 
 /// The path of the segment that starts at `start`.
 pub fn segment_path(log_directory: &Path, start: u64) -> PathBuf {
-    log_directory.join(format!("{PREFIX}{start:020}{SUFFIX}"))
+    log_directory.join(format!("{FILE_PREFIX}{start:020}{FILE_SUFFIX}"))
 }
 
 /// Reads like [`read`], from segments that were listed before.

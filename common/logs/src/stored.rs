@@ -9,7 +9,7 @@ use common::time::{Span, Timestamp};
 
 use crate::times::timestamp;
 
-const OWNER: &str = "owner.json";
+const OWNER_FILE: &str = "owner.json";
 /// Twice the time in which a version that keeps crashing is rolled back.
 const SETTLING_TIME: Span = Span::seconds(10 * 60);
 
@@ -18,7 +18,7 @@ const SETTLING_TIME: Span = Span::seconds(10 * 60);
 pub struct StoredLog {
     /// The instance that it belongs to.
     pub owner: LogOwner,
-    /// Its directory.
+    /// The log's directory.
     pub directory: PathBuf,
     /// If the instance still exists, the directory to which its log will move.
     pub moves_to: Option<PathBuf>,
@@ -77,7 +77,7 @@ impl StoredLog {
             return Ok(());
         }
 
-        let owner_written = fs::metadata(self.directory.join(OWNER))?.modified()?;
+        let owner_written = fs::metadata(self.directory.join(OWNER_FILE))?.modified()?;
         self.owner.is_settled = now.since(timestamp(owner_written)) >= SETTLING_TIME;
         write_owner(&self.directory, &self.owner)
     }
@@ -93,7 +93,7 @@ impl StoredLog {
 
 /// None if the file is missing or damaged. The log is still readable without it.
 fn read_owner(log_directory: &Path) -> Option<LogOwner> {
-    serde_json::from_slice(&fs::read(log_directory.join(OWNER)).ok()?).ok()
+    serde_json::from_slice(&fs::read(log_directory.join(OWNER_FILE)).ok()?).ok()
 }
 
 /// Records the owner of a log, unless that has been done. Creates the log's directory, but not its parent, so that a
@@ -114,7 +114,7 @@ pub fn write_owner(log_directory: &Path, owner: &LogOwner) -> io::Result<()> {
 
     let partial = log_directory.join("owner.partial");
     fs::write(&partial, serde_json::to_vec(owner)?)?;
-    fs::rename(partial, log_directory.join(OWNER))
+    fs::rename(partial, log_directory.join(OWNER_FILE))
 }
 
 /// The paths in a directory; none if it does not exist.

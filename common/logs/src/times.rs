@@ -37,7 +37,7 @@ struct Marks {
 }
 
 impl Marks {
-    fn of(file: File) -> io::Result<Self> {
+    fn from_file(file: File) -> io::Result<Self> {
         let count = file.metadata()?.len() / MARK_BYTES;
         Ok(Self { file, count })
     }
@@ -46,7 +46,7 @@ impl Marks {
     fn open(segment: &Segment) -> io::Result<Option<Self>> {
         match File::open(segment.times_path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => Ok(Some(Self::of(file?)?).filter(|marks| marks.count > 0)),
+            file => Ok(Some(Self::from_file(file?)?).filter(|marks| marks.count > 0)),
         }
     }
 
@@ -57,7 +57,7 @@ impl Marks {
         Ok(decode(mark))
     }
 
-    fn range(&self, indexes: Range<u64>) -> io::Result<Vec<Mark>> {
+    fn read_range(&self, indexes: Range<u64>) -> io::Result<Vec<Mark>> {
         let count = usize::try_from(indexes.end - indexes.start).map_err(io::Error::other)?;
         let mut marks = vec![[[0; 8]; 2]; count];
         let bytes = marks.as_flattened_mut().as_flattened_mut();
@@ -102,7 +102,7 @@ impl TimeWriter {
     pub fn open(segment: &Segment) -> io::Result<Self> {
         let output = fs::metadata(&segment.path)?;
         let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(segment.times_path())?;
-        let mut marks = Marks::of(file)?;
+        let mut marks = Marks::from_file(file)?;
 
         // A power cut may have left zeros, or marks for output that is lost.
         let end = segment.start + output.len();
@@ -183,7 +183,7 @@ pub(crate) fn times_in(segments: &[Segment], range: Range<u64>) -> io::Result<Lo
 
         let first_mark = marks.bisect(|(offset, time)| offset <= range.start && time.0 > 0)?;
         let end = marks.bisect(|(offset, time)| offset < range.end && time.0 > 0)?;
-        times.extend(marks.range(first_mark.saturating_sub(1)..end.max(first_mark))?);
+        times.extend(marks.read_range(first_mark.saturating_sub(1)..end.max(first_mark))?);
     }
 
     Ok(LogTimes(times))

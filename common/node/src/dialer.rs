@@ -123,7 +123,7 @@ impl Dialer {
     /// # Errors
     /// As for TCP: through a tunnel too, a connection is refused if the instance does not listen.
     pub async fn connect(&self, to: Destination) -> io::Result<Stream> {
-        match self.route(to)? {
+        match self.find_tunnel(to)? {
             Some(tunnel) => Box::pin(self.ask(tunnel, TunnelRequest::connect(to))).await,
             None => self.connect_plainly(to).await.map(Either::Left),
         }
@@ -136,7 +136,7 @@ impl Dialer {
     /// # Errors
     /// [`Elapsed`] if the time is up.
     pub async fn connect_within(&self, to: Destination, limit: Duration) -> Result<io::Result<Stream>, Elapsed> {
-        let tunnel = match self.route(to) {
+        let tunnel = match self.find_tunnel(to) {
             Ok(Some(tunnel)) => tunnel,
             Ok(None) => {
                 return timeout(limit, async { self.connect_plainly(to).await.map(Either::Left) }).await;
@@ -196,7 +196,7 @@ impl Dialer {
     }
 
     /// The tunnel that leads to a destination; none if it is reached directly.
-    fn route(&self, to: Destination) -> io::Result<Option<TunnelAddress>> {
+    fn find_tunnel(&self, to: Destination) -> io::Result<Option<TunnelAddress>> {
         let mesh = self.mesh().filter(|mesh| match (to.instance, to.inner_port) {
             (_, Some(_)) => true,
             (Some(_), None) => mesh.is_encrypted && !to.address.ip().is_loopback(),

@@ -24,7 +24,7 @@ impl DiskKey {
     /// If the file cannot be read or written.
     pub fn load(path: &Path) -> io::Result<Self> {
         let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => generate(path)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => generate_key(path)?,
             bytes => bytes?,
         };
 
@@ -71,7 +71,7 @@ impl DiskKey {
 }
 
 /// Creates a key. It is on disk before anything is sealed with it.
-fn generate(path: &Path) -> io::Result<Vec<u8>> {
+fn generate_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; KEY_BYTES];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     host::write_private(path, &bytes)?;

@@ -52,7 +52,7 @@ use crate::tls::verify::ClientVerifier;
 pub(crate) use crate::tls::verify::{PublicVerifier, Roots, ServerVerifier, algorithms};
 
 /// The only protocol inside TLS connections.
-const PROTOCOL: &[u8] = b"http/1.1";
+const ALPN_PROTOCOL: &[u8] = b"http/1.1";
 
 /// Certificates are valid from this long before their signing, because clocks differ.
 pub const BACKDATED: Span = Span::seconds(3600);
@@ -137,7 +137,7 @@ impl Tls {
             .map_err(TlsError::Configuration)?
             .with_client_cert_verifier(Arc::new(ClientVerifier::new(&roots, cluster)?))
             .with_cert_resolver(resolver);
-        server.alpn_protocols = vec![PROTOCOL.to_vec()];
+        server.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
 
@@ -300,7 +300,7 @@ pub(crate) fn client_config(
         None => builder.with_no_client_auth(),
     };
 
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
     config.resumption = Resumption::disabled();
     config
 }

@@ -33,7 +33,7 @@ pub const PULLED_HEADER: &str =
 pub(super) const GITIGNORE: &str = ".gitignore";
 
 /// This file is always packed, even if `.pmignore` lists it.
-const MANIFEST: &str = "manifest.yml";
+const MANIFEST_FILE: &str = "manifest.yml";
 
 /// The block size of an archive, which is also the size of each entry's header.
 pub(super) const BLOCK_BYTES: u64 = 512;
@@ -81,7 +81,7 @@ pub(super) enum Origin {
 pub(super) struct Entry {
     pub(super) name: OsString,
     pub(super) kind: EntryKind,
-    /// True if `.pmignore` explicitly includes it, or it is ignored but a Dockerfile names it.
+    /// True if `.pmignore` explicitly includes the entry, or it is ignored but a Dockerfile names it.
     pub(super) is_included: bool,
 }
 
@@ -264,7 +264,7 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn list(&mut self, directory: &OwnedFd, relative: &Path) -> Result<Vec<Entry>, PackError> {
-        let names = names(directory).map_err(|errno| self.read_error(relative, errno))?;
+        let names = read_sorted_names(directory).map_err(|errno| self.read_error(relative, errno))?;
 
         let depth = self.rules.depth();
         let pmignore_depth = self.pmignore_rules.depth();
@@ -281,7 +281,7 @@ impl Walk<'_> {
 
         let mut entries = Vec::new();
         for name in names {
-            entries.extend(self.entry(directory, relative.join(&name), name)?);
+            entries.extend(self.read_entry(directory, relative.join(&name), name)?);
         }
 
         self.rules.leave(depth);
@@ -290,7 +290,7 @@ impl Walk<'_> {
     }
 
     /// Reads the entry with this name; `None` if it does not go into the package.
-    fn entry(&mut self, parent: &OwnedFd, relative: PathBuf, name: OsString) -> Result<Option<Entry>, PackError> {
+    fn read_entry(&mut self, parent: &OwnedFd, relative: PathBuf, name: OsString) -> Result<Option<Entry>, PackError> {
         if EXCLUDED_NAMES.iter().any(|excluded| name == **excluded) {
             return Ok(None);
         }
@@ -312,7 +312,7 @@ impl Walk<'_> {
         let verdict = self.rules.verdict(&path, is_directory);
         let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
         let is_named = self.is_in_named || (is_ignored && self.exemptions.named.contains(&relative));
-        if is_ignored && relative != Path::new(MANIFEST) {
+        if is_ignored && relative != Path::new(MANIFEST_FILE) {
             if self.pmignore_rules.verdict(&path, is_directory) == Verdict::Ignored {
                 return Ok(None);
             }
@@ -328,16 +328,16 @@ impl Walk<'_> {
                 let was_in_named = self.is_in_named;
                 self.is_in_ignored = is_ignored;
                 self.is_in_named = is_named;
-                let kind = self.subdirectory(parent, &relative, &name, &stat)?;
+                let kind = self.read_subdirectory(parent, &relative, &name, &stat)?;
                 self.is_in_ignored = was_in_ignored;
                 self.is_in_named = was_in_named;
                 kind
             }
-            FileType::Symlink => self.link(parent, &relative, &name, &stat)?,
+            FileType::Symlink => self.read_link(parent, &relative, &name, &stat)?,
             FileType::RegularFile if self.origin == Origin::Source && is_pulled(parent, &name) => {
                 return Ok(self.skip(relative, Reason::PulledSecrets));
             }
-            FileType::RegularFile => Some(self.file(&relative, &stat)?),
+            FileType::RegularFile => Some(self.read_file(&relative, &stat)?),
             FileType::Socket => return Ok(self.skip(relative, Reason::Socket)),
             FileType::Fifo => return Ok(self.skip(relative, Reason::Pipe)),
             FileType::CharacterDevice | FileType::BlockDevice | FileType::Unknown => {
@@ -360,7 +360,7 @@ impl Walk<'_> {
         is_access_rule || leads_to(&self.exemptions.tracked) || leads_to(&self.exemptions.named)
     }
 
-    fn subdirectory(
+    fn read_subdirectory(
         &mut self,
         parent: &OwnedFd,
         relative: &Path,
@@ -379,7 +379,7 @@ impl Walk<'_> {
         }))
     }
 
-    fn link(
+    fn read_link(
         &mut self,
         parent: &OwnedFd,
         relative: &Path,
@@ -399,7 +399,7 @@ impl Walk<'_> {
         Ok(Some(EntryKind::Link { modified: stat.st_mtime, target }))
     }
 
-    fn file(&mut self, relative: &Path, stat: &Stat) -> Result<EntryKind, PackError> {
+    fn read_file(&mut self, relative: &Path, stat: &Stat) -> Result<EntryKind, PackError> {
         let size = u64::try_from(stat.st_size).unwrap_or(0);
         self.count(relative, size, 0)?;
 
@@ -490,7 +490,7 @@ fn first_bytes<const COUNT: usize>(parent: &OwnedFd, name: &OsStr) -> Option<[u8
 }
 
 /// The names in a directory, in the order in which they are packed.
-fn names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
+fn read_sorted_names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let name = entry?.file_name().to_bytes().to_vec();

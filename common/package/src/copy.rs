@@ -56,7 +56,7 @@ pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32
 
     let metadata = fs::metadata(from)?;
     let directory = File::open(to)?;
-    directory.set_modified(modified(&metadata, deployed)?)?;
+    directory.set_modified(modification_time(&metadata, deployed)?)?;
     set_owner(to, owner)?;
     // Set the mode last, so that directories without write permission can be filled first.
     directory.set_permissions(metadata.permissions())
@@ -74,13 +74,13 @@ fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -
         io::copy(&mut source, &mut target)?;
     }
 
-    target.set_modified(modified(&metadata, deployed)?)?;
+    target.set_modified(modification_time(&metadata, deployed)?)?;
     set_owner(to, owner)?;
     // The umask was applied to the mode at creation.
     target.set_permissions(fs::Permissions::from_mode(mode))
 }
 
-fn modified(metadata: &fs::Metadata, deployed: SystemTime) -> io::Result<SystemTime> {
+fn modification_time(metadata: &fs::Metadata, deployed: SystemTime) -> io::Result<SystemTime> {
     if u64::try_from(metadata.mtime()) == Ok(NO_TIME) {
         return Ok(deployed);
     }

@@ -105,9 +105,9 @@ impl PackError {
 /// One of the largest files in a package.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LargeFile {
-    /// Its size in bytes.
+    /// The file's size in bytes.
     pub bytes: u64,
-    /// Its path in the directory.
+    /// The file's path in the directory.
     pub path: PathBuf,
 }
 

@@ -17,7 +17,7 @@ const MANY_FILES: u64 = 1_000;
 /// A file, or a directory in which git would track nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GitIgnored {
-    /// Its path in the deployed directory.
+    /// The entry's path in the deployed directory.
     pub path: PathBuf,
     /// The number of files in it; 1 for a file.
     pub files: u64,
@@ -53,7 +53,7 @@ fn find(directory: &Path, entries: &[Entry]) -> Vec<GitIgnored> {
     };
 
     let mut search = Search { top: &top, rules, hints: Vec::new() };
-    search.directory(entries, Path::new(""), false);
+    search.visit_directory(entries, Path::new(""), false);
     search.hints.sort_by_key(|hint| std::cmp::Reverse(hint.bytes));
     search.hints
 }
@@ -94,7 +94,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn directory(&mut self, entries: &[Entry], relative: &Path, is_ignored: bool) -> Totals {
+    fn visit_directory(&mut self, entries: &[Entry], relative: &Path, is_ignored: bool) -> Totals {
         let depth = self.rules.depth();
         if entries.iter().any(|entry| entry.name == GITIGNORE) {
             add_gitignore(&mut self.rules, &self.top.join(relative));
@@ -102,7 +102,7 @@ impl Search<'_> {
 
         let mut sum = Totals::default();
         for entry in entries {
-            let totals = self.entry(entry, &relative.join(&entry.name), is_ignored);
+            let totals = self.visit_entry(entry, &relative.join(&entry.name), is_ignored);
             sum.files += totals.files;
             sum.bytes += totals.bytes;
             sum.is_tracked |= totals.is_tracked;
@@ -112,13 +112,13 @@ impl Search<'_> {
         sum
     }
 
-    fn entry(&mut self, entry: &Entry, relative: &Path, is_ignored: bool) -> Totals {
+    fn visit_entry(&mut self, entry: &Entry, relative: &Path, is_ignored: bool) -> Totals {
         let is_directory = matches!(entry.kind, EntryKind::Directory { .. });
         let is_ignored = is_ignored || self.rules.verdict(&self.top.join(relative), is_directory) == Verdict::Ignored;
 
         let earlier_hints = self.hints.len();
         let mut sum = match &entry.kind {
-            EntryKind::Directory { entries, .. } => self.directory(entries, relative, is_ignored),
+            EntryKind::Directory { entries, .. } => self.visit_directory(entries, relative, is_ignored),
             EntryKind::File { size } => Totals { files: 1, bytes: *size, is_tracked: !is_ignored },
             EntryKind::Link { .. } => Totals { files: 1, bytes: 0, is_tracked: !is_ignored },
         };

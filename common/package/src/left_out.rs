@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// A file that cannot be in a package, or that disappeared before it was packed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedFile {
-    /// Its path in the directory.
+    /// The file's path in the directory.
     pub path: PathBuf,
     /// Why it is not in the package.
     pub reason: Reason,
@@ -23,7 +23,7 @@ pub enum Reason {
     Device,
     /// It was deleted or replaced while the directory was being packed.
     Vanished,
-    /// It was being written, and became shorter each time it was read.
+    /// The file was being written, and became shorter each time it was read.
     Changing,
     /// `pm env pull` wrote it.
     PulledSecrets,

@@ -16,7 +16,7 @@ pub struct Limits {
 }
 
 /// Four times the largest real node_modules trees.
-const ENTRIES: u64 = 500_000;
+const ENTRIES_MAX: u64 = 500_000;
 
 /// Eight times the largest compressed source. The compression ratio says nothing: a log of identical stack traces
 /// shrinks to a thousandth.
@@ -35,11 +35,11 @@ const IMAGE_ENTRIES: u64 = 2_000_000;
 const PATH_BYTES: usize = 3_000;
 
 /// Deeper trees are attacks on recursive programs.
-const DEPTH: usize = 128;
+const DEPTH_MAX: usize = 128;
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { entries: ENTRIES, total_bytes: TOTAL_BYTES, path_bytes: PATH_BYTES, depth: DEPTH }
+        Self { entries: ENTRIES_MAX, total_bytes: TOTAL_BYTES, path_bytes: PATH_BYTES, depth: DEPTH_MAX }
     }
 }
 

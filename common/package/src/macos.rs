@@ -23,7 +23,7 @@ pub(super) fn is_metadata(name: &OsStr, first_bytes: impl FnOnce() -> Option<[u8
 /// Composes the accents in the names of a directory, as git does on a Mac.
 pub(super) fn compose_all(names: &mut [OsString], inode: impl Fn(&str) -> Option<u64>) {
     for index in 0..names.len() {
-        let name = names[index].to_str().and_then(|name| composed(name, &inode));
+        let name = names[index].to_str().and_then(|name| composed_spelling(name, &inode));
         // If the composed name is listed too, it is a hard link.
         if let Some(name) = name.map(OsString::from).filter(|name| !names.contains(name)) {
             names[index] = name;
@@ -36,14 +36,14 @@ pub(super) fn compose_target(parent: &OwnedFd, target: CString) -> CString {
     target
         .to_str()
         .ok()
-        .and_then(|path| composed(path, |path| inode(parent, path)))
+        .and_then(|path| composed_spelling(path, |path| inode(parent, path)))
         .and_then(|path| CString::new(path).ok())
         .unwrap_or(target)
 }
 
 /// The spelling with composed accents, if it differs and names the same file. On Linux it names another file, so an
 /// application there depends on the original spelling.
-fn composed(path: &str, inode: impl Fn(&str) -> Option<u64>) -> Option<String> {
+fn composed_spelling(path: &str, inode: impl Fn(&str) -> Option<u64>) -> Option<String> {
     let composed = ComposingNormalizerBorrowed::new_nfc().normalize(path);
     (composed != path && inode(&composed)? == inode(path)?).then(|| composed.into_owned())
 }

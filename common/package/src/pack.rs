@@ -78,7 +78,7 @@ impl Contents {
         let mut skipped = BTreeSet::new();
 
         let result = loop {
-            match self.attempt(out, &skipped, progress) {
+            match self.try_pack(out, &skipped, progress) {
                 Ok(packed) => break Ok(packed),
                 Err(Stop::Failed(error)) => break Err(error),
                 // This may happen once, for example when a log is rotated. But a file that is written all the time is
@@ -98,7 +98,7 @@ impl Contents {
         result
     }
 
-    fn attempt(&self, out: &Path, skipped: &BTreeSet<PathBuf>, progress: &dyn Fn(u64)) -> Result<Packed, Stop> {
+    fn try_pack(&self, out: &Path, skipped: &BTreeSet<PathBuf>, progress: &dyn Fn(u64)) -> Result<Packed, Stop> {
         let write_error = |source| PackError::Write { path: out.to_owned(), source };
         let counted_file = CountedFile {
             file: File::create(out).map_err(write_error)?,

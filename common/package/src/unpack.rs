@@ -57,13 +57,13 @@ pub enum UnpackError {
     Refused {
         /// The entry, as lossy UTF-8, truncated to a sensible length.
         path: String,
-        /// What is wrong with it.
+        /// What is wrong with the entry.
         reason: &'static str,
     },
     /// Unpacking would exceed a limit.
     #[error("the package is refused: it exceeds the limit of {limit} {what}")]
     LimitExceeded {
-        /// What is limited.
+        /// The name of the limited quantity.
         what: &'static str,
         /// The limit.
         limit: u64,

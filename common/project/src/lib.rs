@@ -86,11 +86,11 @@ pub enum Approach {
     Best,
     /// The files of its language, in the machine's network.
     Language,
-    /// The files of its language, with its own network if its port is fixed.
+    /// The files of the project's language, with its own network if its port is fixed.
     LanguageWithPort,
-    /// Its `Dockerfile`, if it has one.
+    /// The project's `Dockerfile`, if it has one.
     Dockerfile,
-    /// Its compose file, if it has one.
+    /// The project's compose file, if it has one.
     Compose,
 }
 

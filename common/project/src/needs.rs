@@ -45,7 +45,7 @@ pub struct ExistingApplication {
     pub manifest_variables: BTreeSet<String>,
     /// The name of its first service of each plugin.
     pub services: BTreeMap<String, String>,
-    /// The paths that it keeps, once it has had a release. From then on, it gets no further databases.
+    /// The paths that the application keeps, once it has had a release. From then on, it gets no further databases.
     pub kept: Option<Vec<KeptPath>>,
     /// The types of its current release, by their names.
     pub types: BTreeMap<String, ExistingType>,

@@ -24,13 +24,13 @@ const IGNORED_CONFIGS: [(&str, &str); 8] = [
     ("httpd.conf", SITES),
     ("vercel.json", SITES),
     ("static.json", SITES),
-    ("project.toml", MANIFEST),
-    ("heroku.yml", MANIFEST),
+    ("project.toml", MANIFEST_HINT),
+    ("heroku.yml", MANIFEST_HINT),
     // For the developer's own machine. Divio uses the second name.
     (".env", "it is for your own machine; if production needs its variables, run `pm env import APP .env`"),
     (".env-local", "`pm env import APP .env-local` imports its variables as secrets"),
 ];
-const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same";
+const MANIFEST_HINT: &str = "`pm init` writes a manifest, where you can set the same";
 
 /// The languages in the order in which they are tried: a project with a Gemfile and a package.json is a Ruby
 /// application with assets.

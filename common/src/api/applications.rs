@@ -140,7 +140,7 @@ pub struct ApplicationFilter {
 #[serde(rename_all = "snake_case")]
 #[display(rename_all = "snake_case")]
 pub enum VersionAction {
-    /// Start its instances, next to those of the current version.
+    /// Start the version's instances, next to those of the current version.
     Start,
     /// Stop its processes.
     Stop,
@@ -249,7 +249,7 @@ pub struct UsedService {
 }
 
 impl ApplicationView {
-    /// The services that it uses. A managed server counts as the shared one of its kind.
+    /// The services that the application uses. A managed server counts as the shared one of its kind.
     pub fn used_services(&self) -> impl DoubleEndedIterator<Item = UsedService> {
         self.services.iter().filter(|service| service.is_used || self.current.is_none()).map(|service| {
             let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
@@ -348,7 +348,7 @@ pub struct ApplicationView {
     pub current: Option<VersionNumber>,
     /// The version that a rollback restores.
     pub previous: Option<VersionNumber>,
-    /// The release that has a share of the visitors. A rollback then only stops that one.
+    /// The release that has a share of the visitors. A rollback then only stops that release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<super::rules::Weight>,
     /// Sentences about TCP ports, maintenance, weights, and paths that lead nowhere.
@@ -378,16 +378,16 @@ pub struct ApplicationView {
     /// The sources that versions were deployed from, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Origin>,
-    /// The paths that the current version keeps; without one, those that `pm keep` added for the first.
+    /// The paths that the current version keeps. Before the first version, the paths that `pm keep` has added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<KeptPath>,
-    /// When it will be deleted, unless it gets a new release before.
+    /// When the application will be deleted, unless it gets a new release before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// Set while it is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<super::definitions::Stopped>,
-    /// Its state, as visitors experience it.
+    /// The application's state, as visitors experience it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<super::conditions::ConditionView>,
     /// True if it, or the original of a preview, is built with the programs of the nodes instead of toolchains.
@@ -417,7 +417,7 @@ pub struct ServiceView {
     pub server: Option<ApplicationName>,
     /// The version of its managed server, if that runs a toolchain.
     pub version: Option<String>,
-    /// The application that owns the service, if it is another one.
+    /// The application that owns the service, if it is a different application.
     pub of: Option<ApplicationName>,
     /// The backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -431,14 +431,15 @@ pub struct ServiceView {
     pub under_way: Option<OrderView>,
     /// The result of the last operation on its data.
     pub ended: Option<EndedOrder>,
-    /// The last test restore, and before it the last full one that succeeded, if that is another.
+    /// The last test restore, preceded by the last successful full test restore if the two differ.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRestore>,
     /// The last upgrade of its managed server, as long as the old data is kept.
     pub upgraded: Option<UpgradeView>,
-    /// The standby of its data, if one is wanted or is being removed.
+    /// The standby of the service's data, if one is wanted or is being removed.
     pub standby: Option<super::standby::StandbyView>,
-    /// The copies of its data: the current ones, and then the others in the order in which a recovery prefers them.
+    /// The copies of the service's data: the current ones, and then the others in the order in which a recovery prefers
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<DataCopy>,
     /// The cost of losing its machine, and the commands that help.
@@ -532,12 +533,12 @@ pub enum VersionState {
 pub struct InstanceTypeView {
     /// The name of the instance type.
     pub name: InstanceTypeName,
-    /// Its image with the digest, or its Dockerfile.
+    /// The type's image with the digest, or its Dockerfile.
     pub image: Option<String>,
-    /// True if its variables refer to settings, as those of a compose file do.
+    /// True if the type's variables refer to settings, as those of a compose file do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interpolates: bool,
-    /// True if it has the parameter `environment`, and so only its own variables.
+    /// True if the type has the parameter `environment`, and so only its own variables.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_environment: bool,
     /// The paths of its image's volumes.
@@ -548,7 +549,7 @@ pub struct InstanceTypeView {
     /// True if newer images are deployed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_update: bool,
-    /// The port on which it listens in its own network.
+    /// The port on which the type listens in its own network.
     pub port: Option<u16>,
     /// The intended number of instances.
     pub quantity: u32,
@@ -579,25 +580,26 @@ pub struct InstanceView {
     pub failure: Option<Failure>,
     /// When the state last changed.
     pub since: Timestamp,
-    /// Nodes whose routers cannot connect to it, although it is running.
+    /// Nodes whose routers cannot connect to the instance, although it is running.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable_from: Vec<NodeId>,
     /// The failing response of its health path. Its requests go to other instances, if any are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
-    /// True while connections arrive faster than it accepts them.
+    /// True while connections arrive faster than the instance accepts them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overloaded: bool,
     /// True while its replacement starts on another node, for a better spread.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
-    /// True while it has no process, because it has had no requests.
+    /// True while the instance has no process, because it has had no requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_asleep: bool,
-    /// True if its program has done its work and exited. It still counts as running.
+    /// True if the instance's program has done its work and exited. It still counts as running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_completed: bool,
-    /// The resources that it uses, if its node has reported them. Only set when a single application is requested.
+    /// The resources that the instance uses, if its node has reported them. Only set when a single application is
+    /// requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }

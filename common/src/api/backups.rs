@@ -78,9 +78,9 @@ pub struct SetAccepted {
 /// Backups of all services of an application that were made together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupSet {
-    /// Its number within the application.
+    /// The set's number within the application.
     pub number: u64,
-    /// The number of backups that it has if it is complete.
+    /// The number of backups that the set has if it is complete.
     pub size: usize,
     /// True if a backup of the cluster requested it.
     pub is_for_cluster: bool,
@@ -138,11 +138,11 @@ pub struct TestRestore {
     pub depth: TestDepth,
     /// When the test ended.
     pub at: Timestamp,
-    /// Its duration, in milliseconds.
+    /// The test restore's duration, in milliseconds.
     pub took: Span,
     /// The contents of the restored copy, such as `12 tables, 3401 rows`.
     pub contents: Option<String>,
-    /// Why it failed; omitted if it succeeded.
+    /// Why the test restore failed; omitted if it succeeded.
     pub failure: Option<String>,
 }
 
@@ -177,9 +177,9 @@ impl TestRestore {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FileConsistency {
-    /// They are of one moment. The application was frozen for this many milliseconds.
+    /// All files are from the same moment. The application was frozen for this many milliseconds.
     Frozen(Span),
-    /// They were read while the application could change them, for this reason.
+    /// The files were read while the application could change them, for this reason.
     Live(String),
 }
 

@@ -151,7 +151,7 @@ pub struct MemberView {
     pub name: String,
     /// The URL of its API.
     pub api: String,
-    /// Its role in the Raft group.
+    /// The member's role in the Raft group.
     pub part: MemberPart,
     /// True for the leader.
     pub is_leader: bool,
@@ -183,7 +183,7 @@ pub struct MemberView {
 pub enum MemberPart {
     /// It votes, and changes are acknowledged once a majority of voters has stored them.
     Voter,
-    /// It is catching up, or waits until it can make the number of voters odd.
+    /// The member is catching up, or waits until it can make the number of voters odd.
     Learner,
     /// It has joined the cluster, but is not in the group yet.
     Joining,

@@ -102,7 +102,7 @@ pub struct ClusterBackupView {
     pub url: String,
     /// When it was made.
     pub at: Timestamp,
-    /// Its size in bytes.
+    /// The backup's size in bytes.
     pub size: u64,
 }
 

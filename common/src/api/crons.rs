@@ -106,12 +106,12 @@ pub struct CronView {
     pub timezone: String,
     /// The HTTP method; empty if the cron runs a command.
     pub method: String,
-    /// The URI that it requests from the instance; empty if it runs a command.
+    /// The URI that the cron requests from the instance; empty if it runs a command.
     pub uri: String,
     /// The command that it runs in a new instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// True if it was added to the application, false if it is from the manifest.
+    /// True if the cron was added to the application, false if it is from the manifest.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_added: bool,
     /// True while it is suspended.

@@ -12,15 +12,15 @@ use crate::time::Timestamp;
 pub struct DataCopy {
     /// The kind of copy.
     pub kind: CopyKind,
-    /// Its number, if it is a backup.
+    /// The copy's number, if it is a backup.
     pub backup: Option<u64>,
-    /// The time of its data; omitted if it is current.
+    /// The time of the copy's data; omitted if it is current.
     pub at: Option<Timestamp>,
-    /// Its location, such as `on node 2` or `in the bucket`.
+    /// The copy's location, such as `on node 2` or `in the bucket`.
     pub location: String,
-    /// The nodes that have it. It survives the loss of all but one of them. Empty if it is outside the cluster.
+    /// The nodes that have the copy. It survives the loss of all but one of them. Empty if it is outside the cluster.
     pub nodes: Vec<NodeId>,
-    /// Whether it passed a full test restore; omitted if it was not tested.
+    /// Whether the copy passed a full test restore; omitted if it was not tested.
     pub is_proven: Option<bool>,
 }
 
@@ -30,7 +30,7 @@ pub struct DataCopy {
 pub enum CopyKind {
     /// The data that the application uses.
     Live,
-    /// A standby. It has every acknowledged write, unless it has a time.
+    /// A standby. It has every acknowledged write, unless `at` is set.
     Standby,
     /// The archived log of a PostgreSQL.
     Archive,
@@ -64,7 +64,7 @@ impl DataCopy {
         self.name() + &self.at.map(|at| format!(" from {at}")).unwrap_or_default()
     }
 
-    /// Its location, its test, and the losses that it survives.
+    /// Describes the copy's location, its test result, and the losses that it survives.
     pub fn describe(&self) -> String {
         let test = match self.is_proven {
             Some(true) => ", proven",

@@ -103,7 +103,7 @@ pub enum DiskPart {
 pub struct NodeDisk {
     /// The node.
     pub node: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// Why it could not be measured. The figures are zero then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -119,9 +119,9 @@ pub struct NodeDisk {
 /// The bytes of one application on one node, including those of its managed servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApplicationDisk {
-    /// Its workspace.
+    /// The application's workspace.
     pub workspace: WorkspaceStub,
-    /// Its name.
+    /// The application's name.
     pub name: ApplicationName,
     /// Directories and databases, with what restores have replaced.
     pub data: u64,

@@ -77,9 +77,9 @@ impl DnsProvider {
 pub struct DnsZoneRequest {
     /// The provider.
     pub provider: DnsProvider,
-    /// Its token or key.
+    /// The DNS provider's token or key.
     pub secret: Secret,
-    /// The URL of its API, if that is not the usual one.
+    /// The URL of the DNS provider's API, if that is not the usual one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
 }

@@ -74,7 +74,7 @@ pub struct DomainView {
     pub source: DomainSource,
     /// The hostname to which routers redirect its requests.
     pub redirect_to: Option<HostPattern>,
-    /// When its certificate expires; omitted if it has none.
+    /// When the domain's certificate expires; omitted if it has none.
     pub certified_until: Option<Timestamp>,
     /// Why it has no certificate, or why the certificate could not be renewed.
     pub failure: Option<String>,
@@ -87,7 +87,7 @@ pub struct DomainView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DomainSource {
-    /// The cluster generated it; each instance type gets one.
+    /// The cluster generated the domain; each instance type gets one.
     Cluster,
     /// The manifest names it.
     Manifest,
@@ -103,7 +103,7 @@ pub struct DomainChecked {
     /// The addresses that its DNS records should have; empty if it already reaches the routers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routers: Vec<IpAddr>,
-    /// What must be changed before it reaches the routers; omitted if it does.
+    /// What must be changed before the domain reaches the routers; omitted if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
 }

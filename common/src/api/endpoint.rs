@@ -25,7 +25,7 @@ pub struct Endpoint<P, Q, B, A> {
     pub method: Method,
     /// The path, with parameters as `{…}`, the syntax of both axum and OpenAPI.
     pub path: &'static str,
-    /// What it does, phrased to follow "to": `restart the application`.
+    /// What the endpoint does, phrased to follow "to": `restart the application`.
     pub action: &'static str,
     /// The summary in the OpenAPI document.
     pub summary: &'static str,
@@ -33,7 +33,7 @@ pub struct Endpoint<P, Q, B, A> {
     pub access: Access,
     /// True if the response includes every change acknowledged before the request, whichever pacemaker responds.
     pub is_fresh: bool,
-    /// True if it may wait or stream, and enforces its own time limits.
+    /// True if the endpoint may wait or stream, and enforces its own time limits.
     pub waits: bool,
     /// The timeout of clients for a change, if their default is too short.
     pub timeout: Option<Duration>,

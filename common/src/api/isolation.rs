@@ -39,9 +39,9 @@ pub struct IsolationView {
 /// The isolation of an application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApplicationIsolation {
-    /// Its workspace.
+    /// The application's workspace.
     pub workspace: WorkspaceStub,
-    /// Its name.
+    /// The application's name.
     pub name: ApplicationName,
     /// The parts from which it is exempt.
     pub exempt: Confinement,

@@ -47,7 +47,7 @@ pub struct NewLogDrain {
 /// A log drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogDrainView {
-    /// Its ID.
+    /// The log drain's ID.
     pub id: LogDrainId,
     /// The scheme, host and port of its URL.
     pub receiver: String,

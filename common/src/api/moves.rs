@@ -60,7 +60,7 @@ pub struct InstanceMove {
     pub instance_type: InstanceTypeName,
     /// The instance.
     pub instance: InstanceId,
-    /// Its present node.
+    /// The instance's present node.
     pub from: NodeId,
     /// The node of its replacement.
     pub to: NodeId,

@@ -87,6 +87,7 @@ pub struct NetworkChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublicAddresses {
-    /// At most one of each family. Without any, the address for its peers is used.
+    /// At most one address of each IP family. If the list is empty, the address that the node's peers connect to is
+    /// used.
     pub addresses: Vec<IpAddr>,
 }

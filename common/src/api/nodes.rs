@@ -222,9 +222,9 @@ pub struct NodeView {
     pub node: Node,
     /// Milliseconds since its last report, if the leader responded and has received one.
     pub silent_for: Option<Span>,
-    /// Its free resources, if it runs a heart.
+    /// The node's free resources, if it runs a heart.
     pub load: Option<Load>,
-    /// How it isolates applications, if it runs a heart.
+    /// How the node isolates applications, if it runs a heart.
     #[serde(default)]
     pub isolation: Option<Isolation>,
     /// The number of instances assigned to it.

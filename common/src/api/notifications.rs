@@ -115,14 +115,14 @@ pub struct NewChannel {
     pub kind: ChannelKind,
     /// The email address, or the webhook's URL, which is never shown again.
     pub address: Secret,
-    /// Its scope.
+    /// The channel's scope.
     pub scope: ChannelScope,
 }
 
 /// A channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelView {
-    /// Its ID.
+    /// The channel's ID.
     pub id: ChannelId,
     /// The format.
     pub kind: ChannelKind,
@@ -155,7 +155,7 @@ pub struct MailServerRequest {
     pub from: String,
     /// The name to log in with.
     pub user: Option<String>,
-    /// Its password.
+    /// The password for the mail server.
     pub password: Option<Secret>,
 }
 

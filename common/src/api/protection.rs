@@ -129,7 +129,7 @@ pub struct ReturnPoint {
     /// The services that it no longer has, because they or their backups were deleted.
     #[serde(default)]
     pub deleted: BTreeSet<ServiceName>,
-    /// The first operations that came after it, each with its author.
+    /// The first operations that came after the return point, each with its author.
     pub before: Vec<String>,
     /// True if it has the whole definition. Points from before protocol version 6 have only their release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -207,19 +207,19 @@ impl fmt::Display for ReturnPoint {
 /// A request that needs an approver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApprovalView {
-    /// Its number.
+    /// The approval's number.
     pub number: u64,
     /// The page on which it is approved.
     pub url: String,
     /// The name of the token or user that sent it.
     pub by: String,
-    /// What it would do, phrased to follow "to".
+    /// What the request would do, phrased to follow "to".
     pub action: String,
     /// Why it waits.
     pub reason: String,
     /// The values of the request that are not secret, each as `NAME: VALUE`.
     pub details: Vec<String>,
-    /// Its effects, if it has a comparison.
+    /// The request's effects, if it has a comparison.
     pub comparison: Vec<Difference>,
     /// When it was first sent.
     pub created: Timestamp,

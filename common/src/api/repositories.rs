@@ -104,7 +104,7 @@ pub struct ConnectRepository {
     pub hook_secret: Option<Secret>,
     /// True if the cluster also looks for new commits itself. If omitted, it stays as it is, or is true at first.
     pub polls: Option<bool>,
-    /// True if a commit is deployed only after its checks have passed. If omitted, it stays as it is.
+    /// True if a commit is deployed only after its checks have passed. If omitted, the setting is unchanged.
     pub waits_for_checks: Option<bool>,
 }
 
@@ -167,7 +167,7 @@ pub struct FetchView {
     /// The commit that was deployed.
     #[serde(flatten)]
     pub fetched: Fetched,
-    /// Why it was not deployed; omitted if it was.
+    /// Why the commit was not deployed; omitted if it was.
     pub failure: Option<String>,
     /// The same with its code and fields.
     pub error: Option<FetchError>,

@@ -56,7 +56,7 @@ pub struct RunRequest {
     pub instance_type: Option<InstanceTypeName>,
     /// A release that has never been current. If omitted, the current one, or else the newest one.
     pub release: Option<VersionNumber>,
-    /// The running instance in which to run it, instead of a new one.
+    /// The running instance in which to run the command, instead of a new instance.
     pub instance: Option<InstanceId>,
     /// True if standard output goes to a file or another program. Then secrets in it are not masked, because that
     /// would damage a database dump.
@@ -112,7 +112,7 @@ pub struct HeartRun {
     /// See [`RunRequest`].
     #[serde(default)]
     pub keeps_output: bool,
-    /// The instance in which it runs, if not in one of its own.
+    /// The instance in which the command runs, unless it gets its own instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<InstanceId>,
     /// The job, if it runs in the background.

@@ -168,7 +168,7 @@ pub struct ServiceSize {
 pub struct OrderAccepted {
     /// The operation's number within the service. [`EndedOrder`] repeats it.
     pub order: u64,
-    /// The service that shows the result, if it is another one: that of the managed server.
+    /// The managed server's service, if the result is shown there instead of on this service.
     pub at: Option<Origin>,
     /// The job that carries it out; omitted while the cluster is being upgraded, or if it has ended already.
     pub job: Option<JobId>,
@@ -194,7 +194,7 @@ pub struct EndedOrder {
     pub order: u64,
     /// When it ended.
     pub at: Timestamp,
-    /// Why it failed; omitted if it succeeded.
+    /// Why the order failed; omitted if it succeeded.
     pub failure: Option<String>,
     /// The kind of operation; omitted by older releases.
     pub task: Option<OrderView>,
@@ -216,9 +216,9 @@ pub struct RestoredData {
 pub struct FailingBackup {
     /// The name of the service.
     pub service: ServiceName,
-    /// When the last backup failed; if one is overdue, when the last one was made.
+    /// When the last backup failed or, if a backup is overdue, when the last backup was made.
     pub at: Timestamp,
-    /// Why it failed; left out if one is overdue.
+    /// Why the backup failed; omitted if a backup is overdue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -259,9 +259,9 @@ pub struct BackupView {
     pub by: Option<String>,
     /// When it will be deleted. Only set for replaced data, copies, and backups with an `occasion`.
     pub expires: Option<Timestamp>,
-    /// Why it was made, if it is only kept for a week.
+    /// Why the backup was made, if it is only kept for a week.
     pub occasion: Option<BackupReason>,
-    /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
+    /// The backup's name, if it is a restored copy next to the live data. Restoring it makes it live.
     pub copy: Option<CopyView>,
     /// The consistency of its files, for a directory.
     pub consistency: Option<FileConsistency>,
@@ -269,7 +269,7 @@ pub struct BackupView {
     pub set: Option<BackupSet>,
     /// The time of its data, if that differs from `at`.
     pub data_at: Option<Timestamp>,
-    /// Its location, such as `on node 2` or `in the bucket`.
+    /// The backup's location, such as `on node 2` or `in the bucket`.
     pub location: Option<String>,
 }
 
@@ -303,7 +303,7 @@ impl BackupView {
         self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
     }
 
-    /// Its origin: `scheduled`, `by laura`, `before an import`.
+    /// The backup's origin: `scheduled`, `by laura`, `before an import`.
     pub fn origin(&self) -> String {
         if let Some(copy) = &self.copy {
             return format!("the copy `{}`", copy.name);
@@ -334,9 +334,9 @@ pub const FOLDER_ENTRIES_MAX: usize = 2_000;
 pub struct FolderEntry {
     /// False for a folder.
     pub is_file: bool,
-    /// Its name.
+    /// The entry's name.
     pub name: String,
-    /// Its bytes.
+    /// The entry's size in bytes.
     pub size: u64,
     /// When it was last changed.
     pub modified: Timestamp,

@@ -126,7 +126,7 @@ pub struct WhoamiView {
     pub name: String,
     /// True for the session of a user, false for a program's token.
     pub is_person: bool,
-    /// Its roles.
+    /// The caller's roles.
     pub roles: Vec<RoleView>,
     /// When it expires.
     pub expires: Option<Timestamp>,

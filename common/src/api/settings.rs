@@ -64,7 +64,7 @@ pub struct RevealRequest {
 pub struct RevealedVariable {
     /// The name of the variable.
     pub name: VariableName,
-    /// The instance type whose value this is; none for that of the application.
+    /// The instance type that the value belongs to; none if it belongs to the application.
     pub instance_type: Option<InstanceTypeName>,
     /// The value.
     pub value: Secret,

@@ -61,7 +61,7 @@ pub struct StandbyView {
     /// True if the machine with the live data is down, and a user can let the copy take over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_takeover: bool,
-    /// Its state in words.
+    /// A description of the standby's state.
     pub summary: String,
     /// Why the primary or the standby does not work as it should.
     pub trouble: Option<String>,
@@ -144,7 +144,7 @@ impl DatabaseActivity {
 /// The time that all calls of a query have taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueryCost {
-    /// Its text, without the middle if it is long.
+    /// The query's text, without the middle if it is long.
     pub query: String,
     /// The number of calls.
     pub calls: u64,
@@ -168,9 +168,9 @@ impl QueryCost {
 /// The size of a table, and how it is read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TableUsage {
-    /// Its name, without the schema.
+    /// The table's name, without the schema.
     pub name: String,
-    /// Its size with its indexes.
+    /// The table's size with its indexes.
     pub bytes: u64,
     /// The estimated number of rows.
     pub rows: u64,
@@ -180,7 +180,7 @@ pub struct TableUsage {
 }
 
 impl TableUsage {
-    /// Describes its size, and says if it may lack an index.
+    /// Describes the table's size, and says if it may lack an index.
     pub fn describe(&self) -> String {
         let noun = if self.rows == 1 { "row" } else { "rows" };
         let size = format!("{}, about {} {noun}", ByteSize(self.bytes), self.rows);
@@ -198,7 +198,7 @@ impl TableUsage {
 pub struct SlowSession {
     /// The number of its process on the server.
     pub process: i32,
-    /// The time since its query began, or since it became idle.
+    /// The time since the session's query began, or since it became idle.
     pub duration: Span,
     /// True if it is in a transaction, but runs no query.
     pub is_idle: bool,

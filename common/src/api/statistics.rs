@@ -150,9 +150,9 @@ pub struct NodeSeries {
     pub node: NodeId,
     /// The name of the node.
     pub name: String,
-    /// Its processor cores, in thousandths.
+    /// The node's processor cores, in thousandths.
     pub cores_milli: u64,
-    /// Its memory in bytes.
+    /// The node's memory in bytes.
     pub memory_size: u64,
     /// The size of the disk with its data directory, in bytes.
     pub disk_size: u64,

@@ -73,7 +73,7 @@ impl JobStory {
 pub struct NextStep {
     /// The command line.
     pub command: String,
-    /// Its use, to follow the command in a sentence: "explains the failure".
+    /// The step's purpose, to follow the command in a sentence: "explains the failure".
     pub purpose: String,
 }
 

@@ -47,7 +47,7 @@ pub struct CreateToken {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
-    /// How long it is valid, in milliseconds; until it is revoked if omitted.
+    /// How long the token is valid, in milliseconds; until it is revoked if omitted.
     pub ttl: Option<Span>,
 }
 
@@ -68,7 +68,7 @@ pub struct TokenView {
     pub created: Option<Timestamp>,
     /// The user or token that created it.
     pub created_by: Option<String>,
-    /// The user who created it. It allows no more than that user may do, and is deleted with that user.
+    /// The user who created the token. It allows no more than that user may do, and is deleted with that user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<UserName>,
     /// When it expires.

@@ -34,9 +34,9 @@ pub struct MonthlyUsage {
 /// The usage of an application, with that of its managed servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApplicationUsage {
-    /// Its workspace.
+    /// The application's workspace.
     pub workspace: WorkspaceStub,
-    /// Its name.
+    /// The application's name.
     pub name: ApplicationName,
     /// The resources.
     pub used: Consumption,

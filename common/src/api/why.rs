@@ -15,7 +15,7 @@ pub const EXPLAIN: Endpoint<(), ReasonQuery, (), Json<Explanation>> = Endpoint::
 .fresh()
 .anywhere();
 
-/// What to explain: exactly one of the three.
+/// The subject to explain. Exactly one of the three fields must be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "WhyQuery")]
 pub struct ReasonQuery {

@@ -94,7 +94,7 @@ pub enum Overlap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissedPolicy {
-    /// They are recorded as skipped; the default.
+    /// Missed runs are recorded as skipped; the default.
     Skip,
     /// A single run makes up for all that were missed.
     Once,

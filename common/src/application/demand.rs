@@ -1,4 +1,4 @@
-//! Instance types that follow their demand: they scale, and they sleep.
+//! Instance types that scale with their load, or sleep while idle.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub fn renewal(sleep: Span) -> Span {
     Span(sleep.0 / 10).clamp(Span::seconds(1), Span::seconds(10))
 }
 
-/// The range of a type's instances, and the load that one of them should have at most.
+/// The limits on the number of a type's instances, and the load targets for each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaleSpec {
     /// The fewest instances.

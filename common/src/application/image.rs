@@ -74,7 +74,7 @@ impl Capability {
         }
     }
 
-    /// Its requirements, to complete "a node needs …".
+    /// The capability's requirements, to complete "a node needs …".
     pub const fn needs(self) -> &'static str {
         match self {
             Self::Images | Self::Compose => "a newer `pm`",
@@ -125,7 +125,7 @@ pub struct ImageSpec {
     pub interpolates: bool,
     /// True if a newer image with the same tag is deployed automatically.
     pub is_updated: bool,
-    /// Its own variables and files, and its lifetime.
+    /// The container's own variables and files, and its lifetime.
     #[serde(default, skip_serializing_if = "ContainerSpec::is_usual")]
     pub container: ContainerSpec,
 }
@@ -157,9 +157,9 @@ pub enum ImageSource {
 /// An image in a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegistryImage<'a> {
-    /// Its name in the registry.
+    /// The image's name in the registry.
     pub reference: &'a str,
-    /// Its digest, once it is pinned.
+    /// The image's digest, once it is pinned.
     pub digest: Option<&'a str>,
 }
 
@@ -175,7 +175,7 @@ impl ImageSource {
         Digest::of(text.to_string().as_bytes()).as_str().chars().take(16).collect()
     }
 
-    /// Its name in a registry, and its digest once it is pinned.
+    /// The image's name in a registry, and its digest once it is pinned.
     pub fn in_registry(&self) -> Option<RegistryImage<'_>> {
         match self {
             Self::Registry { reference, digest } => Some(RegistryImage { reference, digest: digest.as_deref() }),
@@ -202,7 +202,7 @@ impl fmt::Display for ImageSource {
 }
 
 impl RuntimeSpec {
-    /// Its image, if it runs one.
+    /// The runtime's image, if it runs one.
     pub fn image(&self) -> Option<&ImageSpec> {
         match &self.program {
             Program::Image(image) => Some(image),

@@ -333,7 +333,7 @@ impl VersionSpec {
                 self.add_volume(path)?;
             }
             if !path.is_in(&self.keep) {
-                self.unlink(path)?;
+                self.remove_linker_command(path)?;
                 self.keep.retain(|kept| !path.covers(kept));
                 self.keep.push(path.clone());
             }
@@ -378,7 +378,7 @@ impl VersionSpec {
     }
 
     /// Removes the command of a `filesystemlinker` for a path. It would delete the kept files to make its link.
-    fn unlink(&mut self, path: &KeptPath) -> Result<(), KeepError> {
+    fn remove_linker_command(&mut self, path: &KeptPath) -> Result<(), KeepError> {
         let linked_path = |command: &str| {
             let (quoted, _) = command.strip_prefix("[ -L ")?.split_once(" ] || { mkdir")?;
             KeptPath::parse(quoted.trim_matches('\''), HOME).ok()
@@ -415,7 +415,7 @@ pub struct AssignedKeep {
     pub directory: String,
     /// The paths.
     pub paths: Vec<KeptPath>,
-    /// Those of the paths whose files must first be carried over from `writers`, unless that has been done.
+    /// The kept paths whose files must first be carried over from `writers`, unless that has been done.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub carried: Vec<KeptPath>,
     /// The paths of new volumes for which `writers` are being stopped.

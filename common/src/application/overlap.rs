@@ -7,7 +7,7 @@ use super::VersionSpec;
 use super::keep::{COST_NOTICE, KeptPath, SERVICE};
 
 /// The usual names of directories in which each file is written once.
-const UPLOADS: [&str; 3] = ["uploads", "media", "images"];
+const UPLOAD_DIRECTORIES: [&str; 3] = ["uploads", "media", "images"];
 
 /// The reason why kept paths do not make an instance type exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -20,7 +20,7 @@ pub enum Overlap {
 }
 
 impl VersionSpec {
-    /// True if its releases overlap only because it keeps nothing but uploads.
+    /// True if the application's releases overlap only because it keeps nothing but uploads.
     pub fn overlaps_on_uploads(&self) -> bool {
         self.instance_types.iter().any(|spec| spec.overlap == Some(Overlap::OnUploads))
     }
@@ -38,7 +38,7 @@ impl VersionSpec {
 
     /// Ends [`Overlap::OnUploads`] if a path or a directory service may contain a database.
     pub(super) fn end_unsafe_overlap(&mut self) {
-        let is_uploads = |kept: &KeptPath| UPLOADS.iter().any(|name| kept.path().ends_with(name));
+        let is_uploads = |kept: &KeptPath| UPLOAD_DIRECTORIES.iter().any(|name| kept.path().ends_with(name));
         let has_other_directory =
             self.services.iter().any(|service| service.is_directory() && service.name.as_str() != SERVICE);
         if self.keep.iter().all(is_uploads) && !has_other_directory {

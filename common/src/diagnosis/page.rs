@@ -7,7 +7,7 @@ use crate::pattern::{capture, compile, pattern};
 pub struct PageLinks {
     /// The URL to which the other references are relative, if the page names one.
     pub base: Option<String>,
-    /// Its style sheets and scripts, each once.
+    /// The page's style sheets and scripts, each once.
     pub files: Vec<String>,
 }
 

@@ -30,9 +30,9 @@ impl std::fmt::Display for HeldCommit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldCause {
-    /// Its checks have not ended yet.
+    /// The commit's checks have not ended yet.
     Waiting,
-    /// Its checks have failed or timed out, or it has none and may contain code that has failed.
+    /// The commit's checks have failed or timed out, or it has none and may contain code that has failed.
     FailedChecks,
     /// A rollback or a manual deployment has made another release live.
     Rollback,
@@ -44,6 +44,6 @@ pub enum HoldCause {
     Unreadable,
     /// The repository was renamed, and its old address has stopped working.
     Renamed,
-    /// Its deployment has failed, or needs an approval.
+    /// The commit's deployment has failed, or needs an approval.
     FailedDeployment,
 }

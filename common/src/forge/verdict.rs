@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 5;
 pub enum Verdict {
     /// It is deployed, once.
     Deploy,
-    /// It waits for these checks. If the text is empty, it waits for its first check to appear.
+    /// The commit waits for these checks. If the text is empty, it waits for its first check to appear.
     Wait(String),
     /// These checks have failed.
     Failed(String),
@@ -25,14 +25,14 @@ pub enum Verdict {
     TimedOut(String),
     /// It has no checks, and may bring along commits that have not passed their checks.
     Unchecked,
-    /// It was deployed before, and the branch has returned to it.
+    /// The commit was deployed before, and the branch has returned to it.
     Earlier,
 }
 
 /// Everything that decides about the newest commit of a branch.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Its checks; none if the application does not wait for checks.
+    /// The commit's checks; none if the application does not wait for checks.
     pub checks: Option<&'a Checks>,
     /// The verdict of the last inspection of the branch, if that found the same commit.
     pub previous: Option<&'a Verdict>,
@@ -46,7 +46,7 @@ pub struct Candidate<'a> {
     pub was_deployed: bool,
     /// True if a rollback or a manual deployment has replaced what the branch last deployed.
     pub is_overruled: bool,
-    /// True if it is the live commit, or if the live commit is its only parent.
+    /// True if the candidate is the live commit, or if the live commit is its only parent.
     pub follows_live: bool,
     /// True if earlier commits of the branch had checks.
     pub expects_checks: bool,

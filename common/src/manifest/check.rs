@@ -20,7 +20,7 @@ pub use self::free::{is_reserved_variable, variable_name};
 struct LocatedValue<'a> {
     node: &'a Node,
     path: Path,
-    /// The position of its key; a mapping itself starts at its first key.
+    /// The position of the value's key; a mapping itself starts at its first key.
     key: Position,
 }
 
@@ -46,35 +46,35 @@ impl Checker<'_> {
         self.faults.push(located.node.position, &located.path, message);
     }
 
-    fn shape(&mut self, located: &LocatedValue<'_>, shape: &'static Shape) {
+    fn check_shape(&mut self, located: &LocatedValue<'_>, shape: &'static Shape) {
         if self.faults.is_full() {
             return;
         }
 
         match shape {
-            Shape::Map(table) => self.map(located, table),
+            Shape::Map(table) => self.check_map(located, table),
             Shape::OneOrList(list) if located.node.text().is_some() => {
-                self.shape(located, &list.of);
+                self.check_shape(located, &list.item_shape);
             }
             Shape::List(list) | Shape::OneOrList(list) => self.list(located, list),
-            Shape::Plugin(plugin) => self.plugin(located, plugin),
+            Shape::Plugin(plugin) => self.check_plugin(located, plugin),
             Shape::Free | Shape::Parameters => self.free_form_map(located),
-            Shape::Variables => self.pairs(located, &free::VARIABLES),
-            Shape::Pairs(pairs) => self.pairs(located, pairs),
-            Shape::Text(rule) => self.text(located, rule),
+            Shape::Variables => self.check_pairs(located, &free::VARIABLES),
+            Shape::Pairs(pairs) => self.check_pairs(located, pairs),
+            Shape::Text(rule) => self.check_text(located, rule),
             Shape::OptionalText(_) if located.node.is_null() => {}
-            Shape::OptionalText(rule) => self.text(located, rule),
-            Shape::Whole(range) => self.integer(located, *range.start(), *range.end()),
+            Shape::OptionalText(rule) => self.check_text(located, rule),
+            Shape::Whole(range) => self.check_integer(located, *range.start(), *range.end()),
             Shape::Boolean => {
                 if located.node.scalar().and_then(Scalar::boolean).is_none() {
-                    self.unexpected(located, "true or false");
+                    self.report_unexpected(located, "true or false");
                 }
             }
             Shape::Word(choices) => self.one_of(located, choices),
         }
     }
 
-    fn unexpected(&mut self, located: &LocatedValue<'_>, expected: &str) {
+    fn report_unexpected(&mut self, located: &LocatedValue<'_>, expected: &str) {
         let hint = odd_character(located.node);
         let message = format!("found {}{hint}; expected {expected}", describe_node(located.node));
         self.report(located, message);
@@ -87,11 +87,11 @@ impl Checker<'_> {
                 let message = format!("found {}: {hint}", describe_node(located.node));
                 self.report(located, message);
             }
-            None => self.unexpected(located, expected),
+            None => self.report_unexpected(located, expected),
         }
     }
 
-    fn map(&mut self, located: &LocatedValue<'_>, table: &'static Table) {
+    fn check_map(&mut self, located: &LocatedValue<'_>, table: &'static Table) {
         if !matches!(located.node.content, Content::Map(_)) {
             return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         }
@@ -106,7 +106,7 @@ impl Checker<'_> {
             }
         }
 
-        self.require(located, table, &suggested);
+        self.report_missing_keys(located, table, &suggested);
     }
 
     fn known_key(&mut self, located: &LocatedValue<'_>, key: &'static Key) {
@@ -115,7 +115,7 @@ impl Checker<'_> {
         {
             self.faults.notice(located.key, &located.path, reason);
         }
-        self.shape(located, &key.shape);
+        self.check_shape(located, &key.shape);
     }
 
     /// Reports an unknown key, and returns the key that was probably meant.
@@ -139,7 +139,7 @@ impl Checker<'_> {
     }
 
     /// Reports the required keys that are missing. A misspelled key is reported once, not also as missing.
-    fn require(&mut self, located: &LocatedValue<'_>, table: &'static Table, suggested: &[&str]) {
+    fn report_missing_keys(&mut self, located: &LocatedValue<'_>, table: &'static Table, suggested: &[&str]) {
         for key in table.keys().filter(|key| key.required) {
             let is_present = |name| located.node.entry(name).is_some() || suggested.contains(&name);
             if !is_present(key.name) && !key.unless.is_some_and(is_present) {
@@ -152,15 +152,15 @@ impl Checker<'_> {
 
     fn list(&mut self, located: &LocatedValue<'_>, list: &'static List) {
         let Content::List(items) = &located.node.content else {
-            let expected = match (&list.of, located.node.text()) {
+            let expected = match (&list.item_shape, located.node.text()) {
                 (Shape::Text(_), Some(text)) => format!("a list, such as {}", excerpt(&format!("[{text}]"))),
                 _ => "a list, whose entries start with a hyphen and a space".to_owned(),
             };
-            return self.unexpected(located, &expected);
+            return self.report_unexpected(located, &expected);
         };
 
         if items.len() < list.min {
-            self.unexpected(located, "a list with at least one entry");
+            self.report_unexpected(located, "a list with at least one entry");
         }
         if items.len() > list.max {
             let message = format!("a list of {} entries; at most {} are allowed", items.len(), list.max);
@@ -170,11 +170,11 @@ impl Checker<'_> {
 
         for (index, item) in items.iter().enumerate() {
             let item = LocatedValue { node: item, path: located.path.index(index), key: item.position };
-            self.shape(&item, &list.of);
+            self.check_shape(&item, &list.item_shape);
         }
     }
 
-    fn plugin(&mut self, located: &LocatedValue<'_>, plugin: &'static Plugin) {
+    fn check_plugin(&mut self, located: &LocatedValue<'_>, plugin: &'static Plugin) {
         let table = plugin.table;
         let Content::Map(entries) = &located.node.content else {
             return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
@@ -191,7 +191,7 @@ impl Checker<'_> {
                 (None, _) => suggested.extend(self.unknown_key(&inner, &entry.key, table)),
                 (Some(key), _) if has_no_plugin && key.name == "plugin" => {}
                 (Some(key), Some(known_plugin)) if matches!(key.shape, Shape::Parameters) => {
-                    self.parameters(&inner, &known_plugin.parameters);
+                    self.check_parameters(&inner, &known_plugin.parameters);
                 }
                 (Some(key), _) => self.known_key(&inner, key),
             }
@@ -200,7 +200,7 @@ impl Checker<'_> {
         if has_no_plugin {
             return;
         }
-        self.require(located, table, &suggested);
+        self.report_missing_keys(located, table, &suggested);
         match known_plugin {
             Some(_) if suggested.contains(&"parameters") => {}
             Some(known_plugin) => self.require_parameters(located, &known_plugin.parameters),
@@ -208,9 +208,9 @@ impl Checker<'_> {
         }
     }
 
-    fn parameters(&mut self, located: &LocatedValue<'_>, parameters: &Parameters) {
+    fn check_parameters(&mut self, located: &LocatedValue<'_>, parameters: &Parameters) {
         match parameters {
-            Parameters::Table(table) => self.map(located, table),
+            Parameters::Table(table) => self.check_map(located, table),
             Parameters::Free => self.free_form_map(located),
         }
     }
@@ -253,9 +253,9 @@ impl Checker<'_> {
         self.faults.push(entry.value.position, &located.path.key("plugin"), message);
     }
 
-    fn text(&mut self, located: &LocatedValue<'_>, rule: &Rule) {
+    fn check_text(&mut self, located: &LocatedValue<'_>, rule: &Rule) {
         let Some(text) = located.node.text() else {
-            return self.unexpected(located, rule.expected);
+            return self.report_unexpected(located, rule.expected);
         };
         if !self.is_clean(text, located.node.position, &located.path) {
             return;
@@ -276,11 +276,11 @@ impl Checker<'_> {
         }
     }
 
-    fn integer(&mut self, located: &LocatedValue<'_>, min: u64, max: u64) {
+    fn check_integer(&mut self, located: &LocatedValue<'_>, min: u64, max: u64) {
         let number = located.node.text().and_then(parse_integer);
         if number.is_none_or(|number| !(min..=max).contains(&number)) {
             let expected = if min == max { format!("{min}") } else { format!("a whole number from {min} to {max}") };
-            self.unexpected(located, &expected);
+            self.report_unexpected(located, &expected);
         }
     }
 

@@ -17,7 +17,7 @@ pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
 const OFF: &str = "off";
 
 /// The only key that can be overridden for the application, not for an instance type.
-const COMPARE: &str = "compare_releases";
+const COMPARE_KEY: &str = "compare_releases";
 
 /// The longest value: more than any command line that people type.
 const VALUE_MAX_BYTES: usize = 4096;
@@ -45,7 +45,7 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["hsts"] => Ok("https.hsts".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [
-            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE | "exclusive"
+            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE_KEY | "exclusive"
             | "compress",
         ]
         | ["https", "redirect" | "hsts"]
@@ -91,8 +91,8 @@ pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
 /// Applies the overrides to the application, and to the instance types that the tree has.
 pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
     // `compare_releases` belongs to the application, whichever type it was set for.
-    let root = overrides.values().filter_map(|values| values.get(COMPARE)).fold(root, |root, value| {
-        with_override(&root, &format!("application.{COMPARE}"), &value.replace(OFF, "false"))
+    let root = overrides.values().filter_map(|values| values.get(COMPARE_KEY)).fold(root, |root, value| {
+        with_override(&root, &format!("application.{COMPARE_KEY}"), &value.replace(OFF, "false"))
     });
     if overrides.is_empty() {
         return root;
@@ -105,7 +105,7 @@ pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
         let name = node.get("name").and_then(|name| InstanceTypeName::parse(name.text()?).ok());
         let values = name.and_then(|name| overrides.get(&name)).into_iter().flatten();
         values
-            .filter(|(key, _)| *key != COMPARE)
+            .filter(|(key, _)| *key != COMPARE_KEY)
             .fold(Rc::clone(node), |node, (key, value)| with_override(&node, key, value))
     });
     with_value(&root, &["instances"], Some(types.with(Content::List(changed_types.collect()))))

@@ -101,7 +101,7 @@ pub(super) static DOCUMENT_ROOT: Rule = Rule {
 
 /// The directory in which processes see the package.
 pub(super) static HOME: Rule =
-    Rule { expected: "an absolute path, such as /app or /home/dotcloud", check: home, pattern: Some(r"^/[^/]") };
+    Rule { expected: "an absolute path, such as /app or /home/dotcloud", check: check_home, pattern: Some(r"^/[^/]") };
 
 /// A path to keep. The rest of its rules depend on `home`, and are checked with it.
 pub(super) static KEPT_PATH: Rule =
@@ -112,7 +112,7 @@ pub(super) static KEPT_PATH: Rule =
 /// A hostname.
 pub(super) static HOSTNAME: Rule = Rule {
     expected: "a hostname such as hello.example.com, or a wildcard such as \"*.example.com\"",
-    check: hostname,
+    check: check_hostname,
     pattern: Some(r"^(\*\.)?[-_A-Za-z0-9]+(\.[-_A-Za-z0-9]+)*\.?$"),
 };
 
@@ -140,11 +140,11 @@ pub(super) static URI: Rule = Rule {
 pub(super) static RUNSPEC: Rule = Rule::new(
     "five fields (minute, hour, day of month, month, day of week) such as \"*/5 * * * *\", or one of @hourly, @daily, \
      @weekly, @monthly, @yearly",
-    runspec,
+    check_runspec,
 );
 
 /// A time zone.
-pub(super) static TIMEZONE: Rule = Rule::new("the IANA name of a time zone, such as UTC or Europe/Paris", timezone);
+pub(super) static TIMEZONE: Rule = Rule::new("the IANA name of a time zone, such as UTC or Europe/Paris", check_timezone);
 
 /// A user name of HTTP basic authentication.
 pub(super) static USERNAME: Rule = Rule {
@@ -243,7 +243,7 @@ fn is_label(text: &str) -> bool {
     !text.is_empty() && text.len() <= LABEL_MAX_BYTES && is_alphanumeric_or(text, "-+._")
 }
 
-fn runspec(text: &str) -> Result<(), String> {
+fn check_runspec(text: &str) -> Result<(), String> {
     let Err(error) = Schedule::parse(text) else {
         return Ok(());
     };
@@ -261,7 +261,7 @@ fn runspec(text: &str) -> Result<(), String> {
     })
 }
 
-fn timezone(text: &str) -> Result<(), String> {
+fn check_timezone(text: &str) -> Result<(), String> {
     if Zone::parse(text).is_ok() {
         return Ok(());
     }
@@ -289,7 +289,7 @@ const RESERVED_PATHS: [&str; 19] = [
     "sbin", "sys", "tmp", "usr", "var",
 ];
 
-fn home(text: &str) -> Result<(), String> {
+fn check_home(text: &str) -> Result<(), String> {
     check_length(text, LABEL_MAX_BYTES)?;
     let Some(path) = text.strip_prefix('/') else {
         return Err(String::new());
@@ -312,7 +312,7 @@ pub(super) fn routed_hostname(text: &str) -> String {
     text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase()
 }
 
-fn hostname(text: &str) -> Result<(), String> {
+fn check_hostname(text: &str) -> Result<(), String> {
     if HostPattern::parse(&routed_hostname(text)).is_ok() {
         return Ok(());
     }

@@ -41,7 +41,7 @@ impl Scalar {
         match self.text.as_str() {
             "true" | "True" | "TRUE" => Ok(Value::Bool(true)),
             "false" | "False" | "FALSE" => Ok(Value::Bool(false)),
-            text => match number(text) {
+            text => match parse_number(text) {
                 Some(number) => number.map(Value::Number),
                 None => Ok(Value::String(text.to_owned())),
             },
@@ -50,12 +50,12 @@ impl Scalar {
 }
 
 /// Returns `None` if `text` is not a number in the core schema.
-fn number(text: &str) -> Option<Result<Number, &'static str>> {
+fn parse_number(text: &str) -> Option<Result<Number, &'static str>> {
     if let Some(digits) = text.strip_prefix("0x") {
-        return radix(digits, 16);
+        return parse_radix(digits, 16);
     }
     if let Some(digits) = text.strip_prefix("0o") {
-        return radix(digits, 8);
+        return parse_radix(digits, 8);
     }
 
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -63,24 +63,24 @@ fn number(text: &str) -> Option<Result<Number, &'static str>> {
         return Some(Err("a number must be finite"));
     }
     if is_digits(unsigned) {
-        return Some(integer(text));
+        return Some(parse_integer(text));
     }
-    is_float(unsigned).then(|| float(text))
+    is_float(unsigned).then(|| parse_float(text))
 }
 
-fn radix(digits: &str, radix: u32) -> Option<Result<Number, &'static str>> {
+fn parse_radix(digits: &str, radix: u32) -> Option<Result<Number, &'static str>> {
     let is_number = !digits.is_empty() && digits.chars().all(|digit| digit.is_digit(radix));
     is_number.then(|| u64::from_str_radix(digits, radix).map(Number::from).map_err(|_| TOO_LARGE))
 }
 
 const TOO_LARGE: &str = "a whole number must fit into 64 bits; quote it to keep it as text";
 
-fn integer(text: &str) -> Result<Number, &'static str> {
+fn parse_integer(text: &str) -> Result<Number, &'static str> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     digits.parse::<u64>().map(Number::from).or_else(|_| digits.parse::<i64>().map(Number::from)).map_err(|_| TOO_LARGE)
 }
 
-fn float(text: &str) -> Result<Number, &'static str> {
+fn parse_float(text: &str) -> Result<Number, &'static str> {
     text.parse().ok().and_then(Number::from_f64).ok_or("a number must fit into 64 bits; quote it to keep it as text")
 }
 

@@ -24,7 +24,7 @@ fn table(table: &Table) -> Map<String, Value> {
     let mut schema = Map::new();
     schema.insert("type".to_owned(), json!("object"));
     schema.insert("additionalProperties".to_owned(), json!(false));
-    schema.insert("required".to_owned(), required(table));
+    schema.insert("required".to_owned(), required_keys(table));
     schema.insert("properties".to_owned(), Value::Object(properties));
 
     if let Some((key, alternative)) = table.keys().find_map(|key| Some((key.name, key.unless?))) {
@@ -35,7 +35,7 @@ fn table(table: &Table) -> Map<String, Value> {
     schema
 }
 
-fn required(table: &Table) -> Value {
+fn required_keys(table: &Table) -> Value {
     table.keys().filter(|key| key.required && key.unless.is_none()).map(|key| json!(key.name)).collect()
 }
 
@@ -53,7 +53,7 @@ fn shape(shape: &Shape) -> Map<String, Value> {
     match shape {
         Shape::Map(inner) => table(inner),
         Shape::List(inner) => list(inner),
-        Shape::OneOrList(inner) => object(json!({"anyOf": [self::shape(&inner.of), list(inner)]})),
+        Shape::OneOrList(inner) => object(json!({"anyOf": [self::shape(&inner.item_shape), list(inner)]})),
         Shape::Plugin(inner) => plugin(inner),
         Shape::Free | Shape::Parameters => object(json!({"type": "object"})),
         Shape::Text(rule) => text(rule, &[]),
@@ -100,7 +100,7 @@ fn list(list: &List) -> Map<String, Value> {
         "type": "array",
         "minItems": list.min,
         "maxItems": list.max,
-        "items": shape(&list.of),
+        "items": shape(&list.item_shape),
     }))
 }
 

@@ -38,9 +38,9 @@ pub const ADMINISTRATOR: &str = "paasmaker";
 /// A kind of service that needs a server.
 #[derive(Debug)]
 pub struct ServiceKind {
-    /// Its name in manifests.
+    /// The service's name in manifests.
     pub plugin: &'static str,
-    /// The usual port of its server; 0 if it has none.
+    /// The usual port of the service's server; 0 if it has none.
     pub port: u16,
     /// The `protocol` in its credentials; empty if services of this kind differ in it.
     pub protocol: &'static str,
@@ -53,17 +53,17 @@ pub struct ServiceKind {
 /// The properties of a kind of database.
 #[derive(Debug)]
 pub struct DatabaseKind {
-    /// Its name for users.
+    /// The database's name for users.
     pub title: &'static str,
     /// The file extension of its exports.
     pub extension: &'static str,
-    /// What its provider copies.
+    /// What the database's provider copies.
     pub exported_data: ExportedData,
     /// True if a dump is loaded next to the live database, and only replaces what it names.
     pub stages_imports: bool,
-    /// Its client programs.
+    /// The database's client programs.
     pub client: ClientPrograms,
-    /// Its server, if the platform can run one.
+    /// The database's server, if the platform can run one.
     pub server: Option<Server>,
 }
 
@@ -119,7 +119,7 @@ pub struct Server {
     pub runtime: &'static str,
     /// The server's name for users.
     pub title: &'static str,
-    /// Its package on Debian; empty if it runs from an image.
+    /// The server's package on Debian; empty if it runs from an image.
     pub package: &'static str,
     /// The account that creates other accounts.
     pub administrator: &'static str,

@@ -62,7 +62,7 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
     match &root.content {
         Content::Map(entries) => {
             for entry in entries {
-                settings.extend(setting(entry, keys, &mut faults));
+                settings.extend(read_setting(entry, keys, &mut faults));
             }
         }
         Content::Scalar(scalar) if scalar.is_null() => {}
@@ -76,7 +76,7 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
     faults.into_result().map(|_| settings)
 }
 
-fn setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting> {
+fn read_setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting> {
     let path = Path::root().key(&entry.key);
     if !keys.contains(&entry.key.as_str()) {
         let suggestion = did_you_mean(nearest(&entry.key, keys.iter().copied()));

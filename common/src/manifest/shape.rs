@@ -108,16 +108,16 @@ pub(super) struct Pairs {
 /// A list: the shape of its entries, and the bounds of its length.
 #[derive(Debug)]
 pub(super) struct List {
-    pub(super) of: Shape,
+    pub(super) item_shape: Shape,
     pub(super) min: usize,
     pub(super) max: usize,
 }
 
 impl List {
-    pub(super) const fn new(of: Shape, lengths: RangeInclusive<usize>) -> Self {
+    pub(super) const fn new(item_shape: Shape, lengths: RangeInclusive<usize>) -> Self {
         let min = *lengths.start();
         let max = *lengths.end();
-        Self { of, min, max }
+        Self { item_shape, min, max }
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) struct EndOfSupport {
     pub(super) day: &'static str,
 }
 
-pub(super) const HOLES: [SecurityHole; 3] = [
+pub(super) const SECURITY_HOLES: [SecurityHole; 3] = [
     SecurityHole {
         recipe: "mediawiki",
         fixed_in: "1.43",
@@ -34,14 +34,14 @@ pub(super) const HOLES: [SecurityHole; 3] = [
 ];
 
 /// The ends of support for the recipes that had no `supported_until`.
-pub(super) const ENDED: [EndOfSupport; 3] = [
+pub(super) const ENDS_OF_SUPPORT: [EndOfSupport; 3] = [
     EndOfSupport { recipe: "changedetection", version: "0.60.10", day: "2026-12-11" },
     EndOfSupport { recipe: "mediawiki", version: "1.39", day: "2025-12-31" },
     EndOfSupport { recipe: "redmine", version: "5.0", day: "2025-09-21" },
 ];
 
 /// The version of each recipe in `manifests/catalog`. A test of `pm install` checks that this list matches.
-pub(super) const CURRENT: [(&str, &str); 10] = [
+pub(super) const CURRENT_VERSIONS: [(&str, &str); 10] = [
     ("bugsink", "2.6.2"),
     ("changedetection", "0.71.3"),
     ("gitea", "28.4.0"),

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The ports that a machine or the platform needs by default: SSH, HTTP, the API, instances, outgoing connections.
-const RESERVED: [RangeInclusive<u16>; 7] =
+const RESERVED_PORTS: [RangeInclusive<u16>; 7] =
     [22..=22, 80..=80, 443..=443, 2222..=2222, 4250..=4259, 20_000..=23_999, 32_768..=u16::MAX];
 
 /// The first bytes of a connection for another port in an instance's own network. The port follows in two bytes. No
@@ -45,7 +45,7 @@ impl TcpService {
             Some((port, to)) => (number(port)?, Some(number(to)?)),
             None => (number(ports)?, None),
         };
-        if RESERVED.iter().any(|range| range.contains(&port)) {
+        if RESERVED_PORTS.iter().any(|range| range.contains(&port)) {
             return Err(format!("the machines need port {port} themselves"));
         }
 

@@ -5,10 +5,10 @@ use std::str::FromStr;
 use derive_more::Display;
 
 /// The shortest and the longest length. Templates ask for up to 756 bytes, for the key file of a MongoDB.
-const LENGTHS: std::ops::RangeInclusive<usize> = 1..=1024;
+const ALLOWED_LENGTHS: std::ops::RangeInclusive<usize> = 1..=1024;
 
 const BASE64: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-const HEX: &[u8] = b"0123456789abcdef";
+const HEX_DIGITS: &[u8] = b"0123456789abcdef";
 
 /// The format of a generated secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
@@ -45,7 +45,7 @@ impl SecretFormat {
         match self {
             Self::Alphanumeric(length) => text(BASE64.get(..62)?, length),
             Self::Letters(length) => text(BASE64.get(26..52)?, length),
-            Self::Hex(length) => text(HEX, length),
+            Self::Hex(length) => text(HEX_DIGITS, length),
             Self::Base64(bytes) => {
                 // The unused bits of the last character must be zero.
                 let end = match bytes % 3 {
@@ -57,12 +57,12 @@ impl SecretFormat {
             }
             Self::Uuid => Some(format!(
                 "{}-{}-4{}-{}{}-{}",
-                text(HEX, 8)?,
-                text(HEX, 4)?,
-                text(HEX, 3)?,
+                text(HEX_DIGITS, 8)?,
+                text(HEX_DIGITS, 4)?,
+                text(HEX_DIGITS, 3)?,
                 text(b"89ab", 1)?,
-                text(HEX, 3)?,
-                text(HEX, 12)?
+                text(HEX_DIGITS, 3)?,
+                text(HEX_DIGITS, 12)?
             )),
         }
     }
@@ -74,7 +74,7 @@ impl FromStr for SecretFormat {
     fn from_str(text: &str) -> Result<Self, ()> {
         let text = text.to_ascii_lowercase();
         let (kind, length) = text.split_once(':').unwrap_or((&text, "32"));
-        let length = length.trim().parse::<usize>().ok().filter(|length| LENGTHS.contains(length)).ok_or(())?;
+        let length = length.trim().parse::<usize>().ok().filter(|length| ALLOWED_LENGTHS.contains(length)).ok_or(())?;
 
         match kind {
             "alphanumeric" => Ok(Self::Alphanumeric(length)),

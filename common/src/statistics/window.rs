@@ -6,14 +6,14 @@ use crate::api::statistics::{POINTS_MAX, Question, STATISTICS_MAX_SECONDS, Stati
 use crate::time::{Span, Timestamp};
 
 /// Seconds in a minute, and in the hour for which metrics by the second are kept.
-const MINUTE: u64 = 60;
-const HOUR: u64 = 3600;
+const MINUTE_SECONDS: u64 = 60;
+const HOUR_SECONDS: u64 = 3600;
 /// The default length of the period in seconds.
 const DEFAULT_PERIOD: u64 = 60;
 /// The minimum number of points in a series, if the query does not choose the length of a step.
-const POINTS: u64 = 60;
+const DEFAULT_POINTS: u64 = 60;
 /// Lengths of steps that are easy to read, in seconds. Longer steps are whole minutes.
-const STEPS: [u64; 7] = [1, 2, 5, 10, 15, 20, 30];
+const STEP_SECONDS: [u64; 7] = [1, 2, 5, 10, 15, 20, 30];
 
 /// Consecutive steps of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -37,11 +37,11 @@ impl Window {
             None => default_step(last),
         };
         let step = wanted_step.max(finest_step);
-        let step = if last > HOUR || step > MINUTE { step.next_multiple_of(MINUTE) } else { step };
+        let step = if last > HOUR_SECONDS || step > MINUTE_SECONDS { step.next_multiple_of(MINUTE_SECONDS) } else { step };
         let count = last.div_ceil(step).min(POINTS_MAX);
 
         // The previous second has ended on every machine. Long steps change rarely, so that responses can be cached.
-        let interval = step.checked_div(MINUTE).unwrap_or(1).clamp(1, MINUTE);
+        let interval = step.checked_div(MINUTE_SECONDS).unwrap_or(1).clamp(1, MINUTE_SECONDS);
         let until = now.0.checked_div(1000).unwrap_or(0).saturating_sub(1);
         let until = until.saturating_sub(until.checked_rem(interval).unwrap_or(0));
 
@@ -72,8 +72,8 @@ impl Window {
 
     /// How long a response stays valid.
     pub fn shift_interval(&self) -> Span {
-        let interval = self.step.checked_div(MINUTE).unwrap_or(1);
-        Span::seconds(interval.clamp(1, MINUTE))
+        let interval = self.step.checked_div(MINUTE_SECONDS).unwrap_or(1);
+        Span::seconds(interval.clamp(1, MINUTE_SECONDS))
     }
 
     /// The `last` seconds in steps of `step` seconds, adjusted as in [`of`](Self::of).
@@ -83,14 +83,14 @@ impl Window {
     }
 }
 
-/// The longest step that is easy to read, and that divides the `last` seconds into at least [`POINTS`] points.
+/// The longest step that is easy to read, and that divides the `last` seconds into at least [`DEFAULT_POINTS`] points.
 fn default_step(last: u64) -> u64 {
-    let longest = last.checked_div(POINTS).unwrap_or(1);
-    if longest >= MINUTE {
-        return longest.saturating_sub(longest.checked_rem(MINUTE).unwrap_or(0));
+    let longest = last.checked_div(DEFAULT_POINTS).unwrap_or(1);
+    if longest >= MINUTE_SECONDS {
+        return longest.saturating_sub(longest.checked_rem(MINUTE_SECONDS).unwrap_or(0));
     }
 
-    STEPS.into_iter().rfind(|step| *step <= longest).unwrap_or(1)
+    STEP_SECONDS.into_iter().rfind(|step| *step <= longest).unwrap_or(1)
 }
 
 impl Question {

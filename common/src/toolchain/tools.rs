@@ -37,17 +37,17 @@ pub enum Origin {
 /// A language, a package manager or a server.
 #[derive(Debug)]
 pub struct Tool {
-    /// Its name in manifests and paths.
+    /// The tool's name in manifests and paths.
     pub name: &'static str,
-    /// Its name for people.
+    /// The tool's name for people.
     pub title: &'static str,
-    /// Its main program.
+    /// The tool's main program.
     pub program: &'static str,
     /// The runtime that it provides.
     pub runtime: Option<&'static str>,
     /// The place that it is fetched from.
     pub origin: Origin,
-    /// Its packages there.
+    /// The tool's packages there.
     pub packages: &'static [&'static str],
     /// The count of numbers that name a series: 2 for `3.11.4`, whose patch releases are compatible.
     pub series_length: usize,
@@ -60,7 +60,7 @@ pub struct Tool {
     pub unpatched: &'static [&'static str],
     /// The default values of variables. `{}` stands for the directory of the toolchain.
     pub variables: &'static [(&'static str, &'static str)],
-    /// True if the programs that it builds run without it.
+    /// True if the programs that the tool builds run without it.
     pub is_for_builds: bool,
 }
 

@@ -20,11 +20,11 @@ use super::{Destination, Stream};
 use crate::tls::{ExpectedPeer, Tls, peer_identity};
 
 /// The reply to a request that has failed.
-const REFUSED: u8 = 0;
+const REPLY_REFUSED: u8 = 0;
 /// The reply after which bytes pass as they are, until the link closes. Older tunnels accept only with this reply.
-const ACCEPTED: u8 = 1;
+const REPLY_ACCEPTED: u8 = 1;
 /// The reply after which frames follow.
-const FRAMED: u8 = 2;
+const REPLY_FRAMED: u8 = 2;
 
 /// A client's request to a tunnel.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -56,8 +56,8 @@ impl TunnelRequest {
         link.flush().await?;
 
         match link.read_u8().await? {
-            REFUSED => return Ok(None),
-            FRAMED => link.begin_frames(Some(return_address)),
+            REPLY_REFUSED => return Ok(None),
+            REPLY_FRAMED => link.begin_frames(Some(return_address)),
             _ => {}
         }
         Ok(Some(Stream::Right(Box::new(link))))
@@ -79,14 +79,14 @@ impl TunnelRequest {
     /// If the outcome is an error, or the link fails.
     pub async fn respond<T>(self, link: &mut Link, outcome: io::Result<T>) -> io::Result<T> {
         let reply = match self {
-            _ if outcome.is_err() => REFUSED,
-            Self::Connect { has_frames: true, .. } => FRAMED,
-            Self::Connect { .. } | Self::Wake(_) => ACCEPTED,
+            _ if outcome.is_err() => REPLY_REFUSED,
+            Self::Connect { has_frames: true, .. } => REPLY_FRAMED,
+            Self::Connect { .. } | Self::Wake(_) => REPLY_ACCEPTED,
         };
 
         link.write_u8(reply).await?;
         link.flush().await?;
-        if reply == FRAMED {
+        if reply == REPLY_FRAMED {
             link.begin_frames(None);
         }
         outcome

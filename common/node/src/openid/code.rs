@@ -74,7 +74,7 @@ impl Login {
         let scopes = scopes(&self.metadata);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = Nonce::new(login.as_str().to_owned());
-        let redirect_uri = self.redirect()?;
+        let redirect_uri = self.redirect_url()?;
 
         let client_id = ClientId::new(self.client);
         let (url, state, _) = CoreClient::from_provider_metadata(self.metadata, client_id, None)
@@ -97,7 +97,7 @@ impl Login {
         code: String,
         verifier: &Secret,
     ) -> Result<LogInProof, ProviderError> {
-        let redirect_uri = self.redirect()?;
+        let redirect_uri = self.redirect_url()?;
         let client_id = ClientId::new(self.client);
         let client = CoreClient::from_provider_metadata(self.metadata, client_id, None).set_redirect_uri(redirect_uri);
 
@@ -109,7 +109,7 @@ impl Login {
         proof(&response)
     }
 
-    fn redirect(&self) -> Result<RedirectUrl, ProviderError> {
+    fn redirect_url(&self) -> Result<RedirectUrl, ProviderError> {
         RedirectUrl::new(self.redirect_uri.clone()).map_err(|error| ProviderError::of(&error))
     }
 }

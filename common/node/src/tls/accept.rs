@@ -31,9 +31,9 @@ const FAILURE_DELAY: Duration = Duration::from_millis(50);
 /// The peer of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its address.
+    /// The peer's address.
     pub address: SocketAddr,
-    /// The identity in its certificate, if it presented one.
+    /// The identity in the peer's certificate, if it presented one.
     pub identity: Option<PeerIdentity>,
 }
 

@@ -15,7 +15,7 @@ use crate::tls::error::TlsError;
 
 const SCHEME: &str = "paasmaker://";
 /// The names of the roles in certificates.
-const ROLES: [(Role, &str); 3] = [(Role::Pacemaker, "pacemaker"), (Role::Heart, "heart"), (Role::Router, "router")];
+const ROLE_NAMES: [(Role, &str); 3] = [(Role::Pacemaker, "pacemaker"), (Role::Heart, "heart"), (Role::Router, "router")];
 
 /// The identity in a certificate: `paasmaker://<cluster>/node/<number>?roles=heart,router`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct SubjectError;
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<&str> =
-            ROLES.iter().filter(|(role, _)| self.roles.contains(role)).map(|(_, name)| *name).collect();
+            ROLE_NAMES.iter().filter(|(role, _)| self.roles.contains(role)).map(|(_, name)| *name).collect();
         write!(f, "{SCHEME}{}/node/{}?roles={}", self.cluster, self.node, names.join(","))
     }
 }
@@ -56,7 +56,7 @@ impl FromStr for Subject {
         // Ignore roles of later releases.
         let roles = roles
             .split(',')
-            .filter_map(|role_name| ROLES.iter().find(|(_, name)| *name == role_name))
+            .filter_map(|role_name| ROLE_NAMES.iter().find(|(_, name)| *name == role_name))
             .map(|(role, _)| *role)
             .collect();
         Ok(Self { cluster: cluster.to_owned(), node: node.parse().map_err(|_| SubjectError)?, roles })
@@ -101,13 +101,13 @@ pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<CertificateConten
 
 /// Encodes a certificate as PEM.
 pub(crate) fn pem_of(certificate: &CertificateDer<'_>) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    const BASE64_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut digits = Vec::with_capacity(certificate.len() * 4 / 3 + 4);
     for group in certificate.chunks(3) {
         let bits = group.iter().enumerate().fold(0, |bits, (index, byte)| bits | u32::from(*byte) << (16 - 8 * index));
         for index in 0..4 {
             let digit = (bits >> (18 - 6 * index) & 63) as usize;
-            digits.push(if index > group.len() { b'=' } else { ALPHABET[digit] });
+            digits.push(if index > group.len() { b'=' } else { BASE64_ALPHABET[digit] });
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) struct EntryOwner {
 #[derive(Debug)]
 pub(super) enum EntryKind {
     Directory,
-    /// Its content of `size` bytes must be read next, with [`Archive::copy_content`].
+    /// The file's content of `size` bytes must be read next, with [`Archive::copy_content`].
     File {
         size: u64,
     },
@@ -131,7 +131,7 @@ impl<Package: Read> Archive<Package> {
                 }
                 EntryType::XHeader => self.read_extended(size, &mut extension)?,
                 EntryType::XGlobalHeader => self.read_global(size)?,
-                _ => return self.entry(&header, size, extension).map(Some),
+                _ => return self.parse_entry(&header, size, extension).map(Some),
             }
             is_extended = true;
         }
@@ -150,7 +150,7 @@ impl<Package: Read> Archive<Package> {
         self.skip_padding(size)
     }
 
-    fn entry(&mut self, header: &Header, size: u64, extension: Extension) -> Result<Entry, UnpackError> {
+    fn parse_entry(&mut self, header: &Header, size: u64, extension: Extension) -> Result<Entry, UnpackError> {
         let path = extension.path.unwrap_or_else(|| header.path_bytes().into_owned());
         let refused = |reason| UnpackError::refused(&path, reason);
         if extension.size.is_some_and(|extended| extended != size) {
@@ -183,9 +183,9 @@ impl<Package: Read> Archive<Package> {
         };
 
         let mode = match &kind {
-            EntryKind::File { .. } => mode(header, &path, self.is_layer)? | OWNER_READS,
+            EntryKind::File { .. } => parse_mode(header, &path, self.is_layer)? | OWNER_READS,
             EntryKind::Directory if size > 0 => return Err(refused("is a directory with content")),
-            EntryKind::Directory => mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_EXECUTE,
+            EntryKind::Directory => parse_mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_EXECUTE,
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } if size > 0 => {
                 return Err(refused("is a link with content"));
             }
@@ -193,7 +193,7 @@ impl<Package: Read> Archive<Package> {
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } | EntryKind::Special { .. } => 0,
         };
 
-        let metadata = EntryMetadata { mode, modified: modified(header) };
+        let metadata = EntryMetadata { mode, modified: modified_seconds(header) };
         // An ID that is not a number counts as root.
         let owner = EntryOwner { user: header.uid().unwrap_or(0), group: header.gid().unwrap_or(0) };
         Ok(Entry { path, metadata, owner, kind })
@@ -231,7 +231,7 @@ impl<Package: Read> Archive<Package> {
 
     fn read_extended(&mut self, size: u64, extension: &mut Extension) -> Result<(), UnpackError> {
         let content = self.read_extension(size)?;
-        for (key, value) in records(&content)? {
+        for (key, value) in parse_records(&content)? {
             match key {
                 b"path" => set_once(&mut extension.path, value.to_vec())?,
                 b"linkpath" => set_once(&mut extension.target, value.to_vec())?,
@@ -251,7 +251,7 @@ impl<Package: Read> Archive<Package> {
     /// Reads records for all following entries. Git writes a comment there; records that matter are refused.
     fn read_global(&mut self, size: u64) -> Result<(), UnpackError> {
         let content = self.read_extension(size)?;
-        for (key, _) in records(&content)? {
+        for (key, _) in parse_records(&content)? {
             if matches!(key, b"path" | b"linkpath" | b"size") {
                 return Err(UnpackError::refused(key, "is set for all entries"));
             }
@@ -293,7 +293,7 @@ fn verify_checksum(header: &Header) -> Result<(), UnpackError> {
     }
 }
 
-fn mode(header: &Header, path: &[u8], is_layer: bool) -> Result<u32, UnpackError> {
+fn parse_mode(header: &Header, path: &[u8], is_layer: bool) -> Result<u32, UnpackError> {
     let mode = header.mode().map_err(|_| UnpackError::refused(path, "has a mode that is not a number"))?;
     if mode & SPECIAL_MODE_BITS != 0 && !is_layer {
         return Err(UnpackError::refused(path, "has the setuid, setgid or sticky bit"));
@@ -302,7 +302,7 @@ fn mode(header: &Header, path: &[u8], is_layer: bool) -> Result<u32, UnpackError
 }
 
 /// Earlier releases, and many tools, write 0 if they have no time.
-fn modified(header: &Header) -> u64 {
+fn modified_seconds(header: &Header) -> u64 {
     match header.mtime() {
         Ok(modified) if (1..=TIME_MAX).contains(&modified) => modified,
         _ => NO_TIME,
@@ -327,7 +327,7 @@ fn refuse_sparse(key: &[u8]) -> Result<(), UnpackError> {
 type Record<'a> = (&'a [u8], &'a [u8]);
 
 /// The records of an extended header: `LENGTH KEY=VALUE\n`, where the length covers the whole record.
-fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
+fn parse_records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
     let malformed = || damaged("an extended header is malformed");
     let mut records = Vec::new();
     let mut rest = content;

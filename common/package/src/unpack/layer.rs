@@ -21,10 +21,10 @@ use super::archive::{Archive, Entry, EntryKind, EntryOwner};
 use super::{Limits, UnpackError, stream};
 
 /// The prefix of a whiteout: the entry `.wh.NAME` removes `NAME`.
-const WHITEOUT: &[u8] = b".wh.";
+const WHITEOUT_PREFIX: &[u8] = b".wh.";
 
 /// The entry that removes what earlier layers have put into its directory.
-const OPAQUE: &str = ".wh..wh..opq";
+const OPAQUE_WHITEOUT: &str = ".wh..wh..opq";
 
 /// The kernel's overflow ID, which replaces IDs outside of an application's range.
 const OVERFLOW_ID: u16 = 65_534;
@@ -136,9 +136,9 @@ impl ImageTree {
             return Ok(None);
         };
 
-        if let Some(removed_name) = name.as_bytes().strip_prefix(WHITEOUT) {
+        if let Some(removed_name) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
             match removed_name {
-                _ if name == OPAQUE => self.clear(parent, created)?,
+                _ if name == OPAQUE_WHITEOUT => self.clear(parent, created)?,
                 b"" | b"." | b".." => return Err(io::Error::other("a whiteout names no entry")),
                 _ => self.remove_earlier(&parent.join(OsStr::from_bytes(removed_name)), created)?,
             }
@@ -182,7 +182,7 @@ impl ImageTree {
 
     /// Removes the entries of a directory that earlier layers have created.
     fn clear(&mut self, directory: &Path, created: &BTreeSet<PathBuf>) -> io::Result<()> {
-        let opened = self.directory(directory)?;
+        let opened = self.open_directory(directory)?;
         for entry in fs::read_dir(name_of(&opened))?.collect::<io::Result<Vec<_>>>()? {
             self.remove_earlier(&directory.join(entry.file_name()), created)?;
         }
@@ -207,11 +207,11 @@ impl ImageTree {
     /// Opens the parent of a path, which is created if necessary.
     fn locate(&mut self, path: &Path) -> io::Result<Location> {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-        let parent = self.directory(parent)?;
+        let parent = self.open_directory(parent)?;
         Ok(Location { path: name_of(&parent).join(name), _parent: parent })
     }
 
-    fn directory(&mut self, path: &Path) -> io::Result<File> {
+    fn open_directory(&mut self, path: &Path) -> io::Result<File> {
         match self.resolve(path, OFlags::PATH | OFlags::DIRECTORY) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.count(0).map_err(io::Error::other)?;

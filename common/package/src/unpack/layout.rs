@@ -45,7 +45,7 @@ enum Node {
 struct Directory {
     parent: DirectoryNumber,
     name: Rc<[u8]>,
-    /// None if it exists only as a parent, without its own entry.
+    /// None if the directory exists only as a parent, without its own entry.
     metadata: Option<EntryMetadata>,
 }
 
@@ -102,7 +102,7 @@ impl Layout {
             let names = self.names(&directory);
             let components: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
             let path = components.join(&b'/');
-            let parent = self.parent(&path, directory.parent, &components)?;
+            let parent = self.open_parent(&path, directory.parent, &components)?;
             let outcome = open_directory(parent, &*directory.name)
                 .and_then(|opened| {
                     fchmod(&opened, Mode::from_raw_mode(metadata.mode))?;
@@ -139,7 +139,7 @@ impl Layout {
     }
 
     pub(super) fn add_directory(&mut self, path: &[u8], metadata: EntryMetadata) -> Result<(), UnpackError> {
-        let components = self.components(path)?;
+        let components = self.split_path(path)?;
         let Some(resolved) = self.resolve(path, &components)? else {
             // The root itself already exists.
             return Ok(());
@@ -160,13 +160,13 @@ impl Layout {
 
     /// Creates an empty file, which the caller fills.
     pub(super) fn add_file(&mut self, path: &[u8], metadata: EntryMetadata, size: u64) -> Result<File, UnpackError> {
-        let components = self.components(path)?;
+        let components = self.split_path(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
         let total_bytes = self.count_bytes(size)?;
 
         let mode = Mode::from_raw_mode(metadata.mode);
-        let parent = self.parent(path, resolved.parent, &components)?;
+        let parent = self.open_parent(path, resolved.parent, &components)?;
         let file = openat(
             parent,
             resolved.name,
@@ -184,14 +184,14 @@ impl Layout {
     }
 
     pub(super) fn add_symbolic_link(&mut self, path: &[u8], target: &[u8]) -> Result<(), UnpackError> {
-        let components = self.components(path)?;
+        let components = self.split_path(path)?;
         let resolved = self.resolve_new(path, &components)?;
         if target.is_empty() || target.contains(&0) || target.len() > self.limits.path_bytes {
             return Err(UnpackError::refused(path, "is a link with an invalid target"));
         }
 
         self.count_entry()?;
-        let parent = self.parent(path, resolved.parent, &components)?;
+        let parent = self.open_parent(path, resolved.parent, &components)?;
         symlinkat(target, parent, resolved.name)
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
@@ -204,7 +204,7 @@ impl Layout {
     /// a separate file for each link.
     pub(super) fn add_hard_link(&mut self, path: &[u8], target: &[u8]) -> Result<(), UnpackError> {
         const NOT_EARLIER: &str = "is a hard link to something that is not an earlier file";
-        let target_components = self.components(target)?;
+        let target_components = self.split_path(target)?;
 
         let mut parent = ROOT;
         let mut node = None;
@@ -223,13 +223,13 @@ impl Layout {
             return Err(UnpackError::refused(path, NOT_EARLIER));
         };
 
-        let components = self.components(path)?;
+        let components = self.split_path(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
         let total_bytes = self.count_bytes(size)?;
 
         let from = self.open_directory(path, &target_components)?;
-        let to = self.parent(path, resolved.parent, &components)?;
+        let to = self.open_parent(path, resolved.parent, &components)?;
         linkat(from, *target_name, to, resolved.name, AtFlags::empty())
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
@@ -241,7 +241,7 @@ impl Layout {
     }
 
     /// Splits a path, and ignores `.` and `//`. Absolute paths, `..`, and paths that are too long are refused.
-    fn components<'a>(&self, path: &'a [u8]) -> Result<Vec<&'a [u8]>, UnpackError> {
+    fn split_path<'a>(&self, path: &'a [u8]) -> Result<Vec<&'a [u8]>, UnpackError> {
         if path.len() > self.limits.path_bytes {
             return Err(UnpackError::LimitExceeded { what: "bytes of a path", limit: self.limits.path_bytes as u64 });
         }
@@ -304,9 +304,9 @@ impl Layout {
     fn make_directory(&mut self, path: &[u8], resolved: &CheckedPath<'_>) -> Result<DirectoryNumber, UnpackError> {
         self.count_entry()?;
 
-        let components = self.components(path)?;
+        let components = self.split_path(path)?;
         let is_mode_kept = self.is_mode_kept;
-        let parent = self.parent(path, resolved.parent, &components)?;
+        let parent = self.open_parent(path, resolved.parent, &components)?;
         mkdirat(parent, resolved.name, DIRECTORY_MODE)
             .and_then(|()| {
                 if is_mode_kept { Ok(()) } else { fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE) }
@@ -322,7 +322,7 @@ impl Layout {
     }
 
     /// The open parent directory of the last of `components`.
-    fn parent(&mut self, path: &[u8], number: DirectoryNumber, components: &[&[u8]]) -> Result<&OwnedFd, UnpackError> {
+    fn open_parent(&mut self, path: &[u8], number: DirectoryNumber, components: &[&[u8]]) -> Result<&OwnedFd, UnpackError> {
         let is_open = self.last_parent.as_ref().is_some_and(|(open, _)| *open == number);
         if !is_open {
             let opened = self.open_directory(path, components)?;

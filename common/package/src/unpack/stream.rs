@@ -21,7 +21,7 @@ type Input<Package> = Chain<Cursor<Vec<u8>>, Package>;
 /// The uncompressed bytes of a package.
 pub(super) struct Stream<Package: Read> {
     decoder: Decoder<Package>,
-    uncompressed: u64,
+    uncompressed_bytes: u64,
     limits: Limits,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn open<Package: Read>(mut package: Package, limits: &Limits) -> Resu
         Decoder::Plain(Box::new(input))
     };
 
-    Ok(Stream { decoder, uncompressed: 0, limits: *limits })
+    Ok(Stream { decoder, uncompressed_bytes: 0, limits: *limits })
 }
 
 fn damaged(source: io::Error) -> UnpackError {
@@ -71,14 +71,14 @@ impl<Package: Read> Stream<Package> {
             }
         };
 
-        self.uncompressed += count as u64;
+        self.uncompressed_bytes += count as u64;
         self.check(0)?;
         Ok(count)
     }
 
     /// Checks early whether `more` bytes would exceed a limit.
     pub(super) fn check(&self, more: u64) -> Result<(), UnpackError> {
-        if self.uncompressed.saturating_add(more) > self.limits.total_bytes {
+        if self.uncompressed_bytes.saturating_add(more) > self.limits.total_bytes {
             return Err(UnpackError::LimitExceeded { what: "uncompressed bytes", limit: self.limits.total_bytes });
         }
         Ok(())

@@ -28,7 +28,7 @@ use layout::Layout;
 
 pub(crate) const FILE: &str = "Dockerfile";
 /// Official images, each with its runtime and how many numbers of a version matter.
-const IMAGES: [(&str, &str, usize); 9] = [
+const OFFICIAL_IMAGES: [(&str, &str, usize); 9] = [
     ("python", runtime::PYTHON, 2),
     ("node", runtime::NODE, 1),
     ("ruby", runtime::RUBY, 2),
@@ -42,7 +42,7 @@ const IMAGES: [(&str, &str, usize); 9] = [
 /// The port for an application that does not name one.
 pub(crate) const DEFAULT_PORT: &str = "80";
 /// Creates the virtual environment for Python packages.
-const ENVIRONMENT: &str = "python -m venv .venv";
+const CREATE_VENV_COMMAND: &str = "python -m venv .venv";
 
 /// Adds the content of a `Dockerfile`. Returns false if there is none, or if it cannot be carried over, which is
 /// reported.
@@ -192,7 +192,7 @@ pub(crate) fn is_development_server(command: &str) -> bool {
 
 /// The directory in which the image's command starts; none if the file does not say.
 pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
-    let steps = inherited(&built_text(source), None, "WORKDIR");
+    let steps = inherited_arguments(&built_text(source), None, "WORKDIR");
     let path = PathBuf::from_iter(steps.iter().map(|step| step.trim().trim_matches('"')));
     absolute_path(Path::new("/").join(path).to_str()?)
 }
@@ -209,7 +209,7 @@ pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
 
 /// The arguments of each instruction called `name` in a stage, by default the last, and in the stages that it starts
 /// from.
-fn inherited(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
+fn inherited_arguments(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
     let mut known_variables = Variables::default();
     let mut stages = BTreeMap::<String, Vec<String>>::new();
     let mut stage = String::new();
@@ -286,10 +286,10 @@ fn translate(
         "WORKDIR" => layout.change_dir(&known_variables.expand(rest)),
         "RUN" => {
             let is_python = draft.language.as_ref().is_some_and(|language| language.plugin == runtime::PYTHON);
-            let has_environment = || draft.prepare.iter().any(|command| command.text == ENVIRONMENT);
+            let has_environment = || draft.prepare.iter().any(|command| command.text == CREATE_VENV_COMMAND);
             let text = layout.rewrite_paths(&shell(rest));
             if is_python && text.contains("pip") && !has_environment() {
-                draft.prepare(ENVIRONMENT, &reason);
+                draft.prepare(CREATE_VENV_COMMAND, &reason);
             }
 
             let TranslatedRun { command, is_complete } = translate_run(&text);
@@ -323,7 +323,7 @@ fn language(image: &str, line: usize) -> Option<Language> {
     let (name, tag) = image.split_once(':').unwrap_or((image, ""));
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
     let name = name.strip_prefix("library/").unwrap_or(name);
-    let (_, plugin, numbers) = IMAGES.iter().find(|(official, _, _)| *official == name)?;
+    let (_, plugin, numbers) = OFFICIAL_IMAGES.iter().find(|(official, _, _)| *official == name)?;
 
     // `alpine3.18` is the system's version, not the language's.
     let is_version = tag.starts_with(|first: char| first.is_ascii_digit());
@@ -345,7 +345,7 @@ fn start_command(instructions: &[Instruction]) -> Option<Instruction> {
 
 /// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
 pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
-    let lists = inherited(text, target, "VOLUME").join(" ");
+    let lists = inherited_arguments(text, target, "VOLUME").join(" ");
     let mut paths = Vec::from_iter(lists.split([' ', '\t', ',', '[', ']', '"', '\'']).filter_map(absolute_path));
     paths.retain(|path| !common::application::image::is_disposable(path));
     paths.sort();

@@ -6,7 +6,7 @@ use crate::Source;
 use crate::languages::version::{declared, toolchain};
 use crate::plan::draft::{Draft, Language, Program};
 
-const FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
+const CONFIG_FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
 const PROGRAMS: [&str; 4] = ["main.ts", "server.ts", "main.js", "src/main.ts"];
 
 /// The project's program.
@@ -27,7 +27,7 @@ fn detect_program(source: &Source<'_>) -> Option<Entrypoint> {
 
 /// Adds a Deno project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let Some((file, text)) = source.first_text(&FILES) else {
+    let Some((file, text)) = source.first_text(&CONFIG_FILES) else {
         return false;
     };
 

@@ -8,7 +8,7 @@ use crate::pattern::{capture, pattern};
 use crate::{Rule, Source};
 
 /// Files with Python's requirements, in the order in which they are preferred.
-const REQUIREMENTS: [&str; 5] = [
+const REQUIREMENTS_FILES: [&str; 5] = [
     "requirements.txt",
     "requirements/production.txt",
     "requirements/prod.txt",
@@ -152,7 +152,7 @@ fn without_optional(text: &str) -> String {
 
 /// The file with the requirements for production.
 pub(crate) fn requirements_file(source: &Source<'_>) -> Option<&'static str> {
-    REQUIREMENTS.into_iter().find(|file| source.has(file))
+    REQUIREMENTS_FILES.into_iter().find(|file| source.has(file))
 }
 
 /// A requirements file, and the files that it includes.

@@ -8,7 +8,7 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 
 /// The file with the version of the SDK.
-const GLOBAL: &str = "global.json";
+const GLOBAL_JSON: &str = "global.json";
 
 /// The file of the first web project, and the name of its assembly.
 fn detect<'a>(source: &Source<'a>) -> Option<(&'a str, String)> {
@@ -42,7 +42,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 /// Adds the SDK that `global.json` names, or else the one for the project's framework.
 fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
     let find = |file, pattern| Some((capture(pattern, &source.text(file)?)?.to_owned(), file));
-    let pinned = find(GLOBAL, pattern!(r#"(?s)"sdk".*?"version" *: *"([\d.]+)"#));
+    let pinned = find(GLOBAL_JSON, pattern!(r#"(?s)"sdk".*?"version" *: *"([\d.]+)"#));
     let has_pin = pinned.is_some();
     let framework = pattern!(r"<TargetFrameworks?>\s*net(?:coreapp)?(\d+)\.");
     let declared = pinned.or_else(|| declared::first(source, "dotnet", &[])).or_else(|| find(project, framework));
@@ -51,6 +51,6 @@ fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
         draft.require("dotnet", "the .NET SDK", project);
     } else if has_pin {
         // Otherwise the SDK refuses the nearest release.
-        draft.arrange(r#"sed -i -E "s/(\"version\" *: *\")[^\"]+/\1$(cd / && dotnet --version)/" global.json"#, GLOBAL);
+        draft.arrange(r#"sed -i -E "s/(\"version\" *: *\")[^\"]+/\1$(cd / && dotnet --version)/" global.json"#, GLOBAL_JSON);
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Framework {
     pub(crate) name: &'static str,
     /// The signs that identify the framework. A project must show all of them.
     signs: &'static [Sign],
-    /// Its result for production, unless the project has its own command.
+    /// The framework's output for production, unless the project has its own command.
     pub(crate) output: Option<Output>,
     /// The beginnings of commands that run it for development.
     development: &'static [&'static str],
@@ -33,7 +33,7 @@ pub(crate) struct Framework {
     pub(crate) setup: Option<&'static str>,
     /// A command that comes after the project's build.
     pub(crate) finish: Option<&'static str>,
-    /// The variables that it reads itself, such as those for hosts and proxies.
+    /// The variables that the framework reads itself, such as those for hosts and proxies.
     pub(crate) variables: &'static [(&'static str, &'static str)],
     /// The secrets that it reads itself, and their lengths.
     pub(crate) secrets: &'static [(&'static str, usize)],

@@ -7,13 +7,13 @@ use crate::languages::version::VersionSource;
 use crate::plan::draft::{Draft, Program};
 use crate::{Rule, Source};
 
-const FILE: &str = "go.mod";
+const MODULE_FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest version is used.
-const VERSION: VersionSource = VersionSource { plugin: runtime::GO, files: &[".go-version"], numbers: 2 };
+const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::GO, files: &[".go-version"], numbers: 2 };
 /// From this version on, Go downloads a newer version if a module needs that.
 const AUTO_TOOLCHAIN_SINCE: &str = "1.21";
 /// The usual names of the server in a project with several programs.
-const SERVERS: [&str; 4] = ["web", "server", "api", "app"];
+const SERVER_NAMES: [&str; 4] = ["web", "server", "api", "app"];
 
 /// The facts about a Go project.
 struct Facts {
@@ -25,7 +25,7 @@ struct Facts {
 }
 
 fn detect(source: &Source<'_>) -> Option<Facts> {
-    let Some(module) = source.text(FILE) else {
+    let Some(module) = source.text(MODULE_FILE) else {
         return source.has("main.go").then(|| Facts {
             file: "main.go",
             min_version: None,
@@ -35,7 +35,7 @@ fn detect(source: &Source<'_>) -> Option<Facts> {
 
     let min_version = module.lines().find_map(|line| line.strip_prefix("go "));
     Some(Facts {
-        file: FILE,
+        file: MODULE_FILE,
         min_version: min_version.map(|version| version.trim().to_owned()),
         server: server(source, &module).map(str::to_owned),
     })
@@ -47,14 +47,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
 
-    let range = facts.min_version.map(|oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), FILE));
-    draft.language = Some(VERSION.language(source, draft, range, facts.file));
+    let range = facts.min_version.map(|oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), MODULE_FILE));
+    draft.language = Some(VERSION_SOURCE.language(source, draft, range, facts.file));
     if source.follows(Rule::Assets) {
         node::add_assets(source, draft);
     }
 
     let build = match facts.file {
-        FILE => "GOBIN=\"$PWD/bin\" go install ./...",
+        MODULE_FILE => "GOBIN=\"$PWD/bin\" go install ./...",
         _ => "mkdir -p bin && go build -o bin/main *.go",
     };
     draft.prepare(build, facts.file);
@@ -76,7 +76,7 @@ fn server<'a>(source: &Source<'a>, module: &'a str) -> Option<&'a str> {
     match directories.as_slice() {
         several if several.contains(&None) => module_name(module),
         [only] => *only,
-        several => SERVERS.into_iter().find(|name| several.contains(&Some(name))),
+        several => SERVER_NAMES.into_iter().find(|name| several.contains(&Some(name))),
     }
 }
 

@@ -9,10 +9,10 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 use crate::{Rule, Source};
 
-const VERSION: VersionSource = VersionSource { plugin: runtime::JAVA, files: &[".java-version"], numbers: 1 };
-const GRADLE: [&str; 2] = ["build.gradle", "build.gradle.kts"];
+const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::JAVA, files: &[".java-version"], numbers: 1 };
+const GRADLE_FILES: [&str; 2] = ["build.gradle", "build.gradle.kts"];
 /// Heroku's file for the version of Java.
-const PROPERTIES: &str = "system.properties";
+const PROPERTIES_FILE: &str = "system.properties";
 
 /// The way in which a project is built.
 #[derive(Clone, Copy)]
@@ -40,9 +40,9 @@ fn detect<'a>(source: &Source<'a>) -> Option<(Build, &'a str)> {
 
 /// The version of Java that Heroku's file or the build asks for.
 fn requested_version<'a>(source: &Source<'_>, build_file: &'a str) -> Option<Declared<'a>> {
-    let properties = source.text(PROPERTIES).unwrap_or_default();
+    let properties = source.text(PROPERTIES_FILE).unwrap_or_default();
     if let Some(value) = properties.lines().map(str::trim).find_map(|line| line.strip_prefix("java.runtime.version")) {
-        return Some((value.trim_start_matches(['=', ' ']).to_owned(), PROPERTIES));
+        return Some((value.trim_start_matches(['=', ' ']).to_owned(), PROPERTIES_FILE));
     }
 
     // The build files and the wrapper count only if there are toolchains.
@@ -72,7 +72,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let requested = requested_version(source, reason);
     // Gradle 9 needs Java 17.
     let is_old = requested.as_ref().is_some_and(|(version, _)| ["8", "11"].contains(&&**version));
-    draft.language = Some(VERSION.language(source, draft, requested, reason));
+    draft.language = Some(VERSION_SOURCE.language(source, draft, requested, reason));
     for (program, tool) in [("mvn ", "maven"), ("gradle ", "gradle")] {
         if build.starts_with(program) {
             let implied = (is_old && tool == "gradle").then(|| ("8".to_owned(), reason));
@@ -88,7 +88,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
 /// The build file of the Gradle project that has the program. With several projects, it may be in a directory.
 fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
-    let top = GRADLE.into_iter().find(|file| source.has(file));
+    let top = GRADLE_FILES.into_iter().find(|file| source.has(file));
     let has_settings = source.has("settings.gradle") || source.has("settings.gradle.kts");
     if !has_settings || !source.follows(Rule::Workspaces) || source.has("package.json") {
         return top;
@@ -145,12 +145,12 @@ fn version_of_build<'a>(source: &Source<'_>, file: &'a str) -> Option<Declared<'
 
 /// The newest Java with long-term support that runs the project's own Gradle; none if the current Java does.
 fn version_of_wrapper(source: &Source<'_>) -> Option<Declared<'static>> {
-    const WRAPPER: &str = "gradle/wrapper/gradle-wrapper.properties";
-    let gradle = range::numbers(capture(pattern!(r"/gradle-([\d.]+)-"), &source.text(WRAPPER)?)?);
+    const WRAPPER_FILE: &str = "gradle/wrapper/gradle-wrapper.properties";
+    let gradle = range::numbers(capture(pattern!(r"/gradle-([\d.]+)-"), &source.text(WRAPPER_FILE)?)?);
     let (_, java) = [([7, 3], "11"), ([8, 5], "17"), ([9, 1], "21")]
         .into_iter()
         .find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
-    Some((java.to_owned(), WRAPPER))
+    Some((java.to_owned(), WRAPPER_FILE))
 }
 
 /// The fully qualified name of the class in a file.

@@ -82,16 +82,16 @@ fn address_server(draft: &mut Draft) {
 /// Calls `work` with the files of a member. They include the workspace's example of variables, unless the member has
 /// its own.
 pub(crate) fn within<T>(source: &Source<'_>, directory: &str, work: impl FnOnce(&Source<'_>) -> T) -> T {
-    const EXAMPLE: &str = ".env.example";
+    const EXAMPLE_FILE: &str = ".env.example";
     let prefix = format!("{directory}/");
     let mut paths: BTreeSet<String> =
         source.paths.range(prefix.clone()..).map_while(|path| path.strip_prefix(&prefix)).map(str::to_owned).collect();
-    let is_shared = source.has(EXAMPLE) && paths.insert(EXAMPLE.to_owned());
+    let is_shared = source.has(EXAMPLE_FILE) && paths.insert(EXAMPLE_FILE.to_owned());
 
     work(&Source {
         paths: &paths,
         read: &|path| {
-            (source.read)(&if is_shared && path == EXAMPLE { path.to_owned() } else { format!("{prefix}{path}") })
+            (source.read)(&if is_shared && path == EXAMPLE_FILE { path.to_owned() } else { format!("{prefix}{path}") })
         },
         has_entries: &|path| (source.has_entries)(&format!("{prefix}{path}")),
         ..*source

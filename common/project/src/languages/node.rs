@@ -22,7 +22,7 @@ use crate::{Rule, Source};
 
 pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
-const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
+const START_SCRIPTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
 const NEED_DEV_PACKAGES: [&str; 8] = ["tsc", "ts-node", "nest", "babel-node", "babel", "sequelize", "run-s", "run-p"];
 
@@ -31,7 +31,7 @@ const NESTED_MAX: usize = 2;
 
 /// Adds a Node.js project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let package = match package(source) {
+    let package = match read_package_json(source) {
         Some(Ok(package)) => package,
         Some(Err(reason)) => {
             draft.refuse(reason);
@@ -148,7 +148,7 @@ fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[UsedFramewo
         Some(Start::Site(site))
     } else if let Some(path) = entry {
         Some(Start::Command(format!("node {}", quoted(path)), path))
-    } else if !is_published && let Some(name) = STARTS.into_iter().find(is_for_production) {
+    } else if !is_published && let Some(name) = START_SCRIPTS.into_iter().find(is_for_production) {
         Some(Start::Script(format!("npm run {name}")))
     } else {
         let is_alone =
@@ -251,7 +251,7 @@ fn add_program(source: &Source<'_>, draft: &mut Draft) -> bool {
 struct Site {
     /// The directory of the site.
     root: String,
-    /// Its subdirectory for files whose names change with their content.
+    /// The site's subdirectory for files whose names change with their content.
     assets: &'static str,
     /// True for a single page that interprets paths itself.
     is_spa: bool,
@@ -286,7 +286,7 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
 
 /// Adds the build of a project whose server uses another language.
 pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
-    match package(source) {
+    match read_package_json(source) {
         Some(Ok(package)) if script(&package, "build").is_some() => {
             version::toolchain(source, draft, &package);
             let manager = add_install(source, draft, &package);
@@ -305,7 +305,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let nested_package =
         pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
-    let root = package(source).and_then(Result::ok).unwrap_or_default();
+    let root = read_package_json(source).and_then(Result::ok).unwrap_or_default();
     let has_build = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.
     let installs = script(&root, "postinstall").is_some() && root.get("dependencies").is_some();
@@ -328,14 +328,14 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
 
 /// Installs the packages of a project that another tool builds.
 pub(crate) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
-    if let Some(Ok(package)) = package(source) {
+    if let Some(Ok(package)) = read_package_json(source) {
         version::toolchain(source, draft, &package);
         let manager = PackageManager::add(source, draft, &package);
         manager.add_cached_install(source, draft, &package, FILE);
     }
 }
 
-fn package(source: &Source<'_>) -> Option<Result<Value, String>> {
+fn read_package_json(source: &Source<'_>) -> Option<Result<Value, String>> {
     let package = serde_json::from_str(&source.text(FILE)?);
     Some(package.map_err(|error| format!("{FILE}:{}: this is not valid JSON: {error}", error.line())))
 }

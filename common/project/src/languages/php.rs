@@ -14,10 +14,10 @@ use crate::languages::{frameworks, node};
 use crate::plan::draft::{Draft, Language, Program};
 use crate::{Rule, Source};
 
-const FILE: &str = "composer.json";
-const VERSION: VersionSource = VersionSource { plugin: runtime::PHP, files: &[".php-version"], numbers: 2 };
+const COMPOSER_FILE: &str = "composer.json";
+const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::PHP, files: &[".php-version"], numbers: 2 };
 /// The public directories of frameworks, the most specific first.
-const ROOTS: [(&str, &str); 6] = [
+const DOCUMENT_ROOTS: [(&str, &str); 6] = [
     ("public/index.php", "public"),
     ("web/index.php", "web"),
     ("webroot/index.php", "webroot"),
@@ -31,7 +31,7 @@ const ROOTS: [(&str, &str); 6] = [
 const SINGLE_PAGE_FILES_MAX: usize = 3;
 
 /// Debian's packages that have other names than their extensions.
-const PACKAGES: [(&str, &[&str]); 4] = [
+const EXTENSION_PACKAGES: [(&str, &[&str]); 4] = [
     ("sqlite3", &["pdo_sqlite"]),
     ("mysql", &["pdo_mysql", "mysqli", "mysqlnd"]),
     ("pgsql", &["pdo_pgsql"]),
@@ -61,9 +61,9 @@ struct Facts {
 
 fn detect(source: &Source<'_>) -> Option<Facts> {
     let root = root(source);
-    (source.has(FILE) || root.is_some()).then(|| Facts {
+    (source.has(COMPOSER_FILE) || root.is_some()).then(|| Facts {
         root,
-        composer: source.text(FILE).map(|text| serde_json::from_str(&text)),
+        composer: source.text(COMPOSER_FILE).map(|text| serde_json::from_str(&text)),
         has_packages: has_committed_packages(source),
     })
 }
@@ -74,17 +74,17 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
 
-    let reason = facts.root.map_or(FILE, |root| root.page);
+    let reason = facts.root.map_or(COMPOSER_FILE, |root| root.page);
     let composer = match facts.composer {
         Some(Ok(composer)) => composer,
         Some(Err(error)) => {
-            draft.notice(format!("{FILE} is not valid JSON, and is ignored: {error}"));
+            draft.notice(format!("{COMPOSER_FILE} is not valid JSON, and is ignored: {error}"));
             Value::Null
         }
         None => Value::Null,
     };
 
-    draft.language = Some(language(source, draft, &composer, reason));
+    draft.language = Some(choose_language(source, draft, &composer, reason));
     if !draft.tools.contains_key("php") {
         check_extensions(source, draft, &composer);
     }
@@ -107,18 +107,18 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             "`composer install` updates the packages, if the node has Composer",
         );
     } else if composer.get("require").is_some() {
-        draft.require("composer", "pm runtime add php", FILE);
+        draft.require("composer", "pm runtime add php", COMPOSER_FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = if source.has("composer.lock") {
-            format!("cached vendor composer.lock {FILE} -- {install}")
+            format!("cached vendor composer.lock {COMPOSER_FILE} -- {install}")
         } else {
             install.to_owned()
         };
-        draft.prepare(install, FILE);
+        draft.prepare(install, COMPOSER_FILE);
         // The project's own classes can change without the lock file.
-        draft.prepare("composer dump-autoload --no-dev --optimize", FILE);
+        draft.prepare("composer dump-autoload --no-dev --optimize", COMPOSER_FILE);
         if composer.pointer("/scripts/post-install-cmd").is_some() {
-            draft.prepare("composer run-script --no-dev post-install-cmd", FILE);
+            draft.prepare("composer run-script --no-dev post-install-cmd", COMPOSER_FILE);
         }
     }
 
@@ -146,7 +146,7 @@ pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
         && !page.contains('/')
         && draft.has_no_processes()
     {
-        draft.language = Some(VERSION.language(source, draft, None, page));
+        draft.language = Some(VERSION_SOURCE.language(source, draft, None, page));
         draft.prepare(format!("cp -- {} index.php", quoted(page)), page);
         draft.serve(Program::Pages(".".to_owned()), page);
     }
@@ -158,13 +158,13 @@ fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'sta
     // The packages were chosen for the version under `config.platform`. Without it, any allowed version will do.
     let platform = if source.runtimes.is_empty() { None } else { range("/config/platform/php") };
     let allowed = range("/require/php").or_else(|| Some(format!("^{}", range("/config/platform/php")?)));
-    let range = platform.into_iter().chain(allowed).map(|range| (range, FILE));
-    VERSION.declared(source, range)
+    let range = platform.into_iter().chain(allowed).map(|range| (range, COMPOSER_FILE));
+    VERSION_SOURCE.declared(source, range)
 }
 
 /// The runtime with a toolchain, if a toolchain has a version and the extensions that the project needs. Otherwise with
 /// the nodes' PHP, to which Debian's packages can add extensions.
-fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
+fn choose_language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
     let declared = declared_versions(source, composer);
     let with_toolchain = Tool::of_runtime(runtime::PHP).and_then(|tool| {
         let has_extension = |name: &String| {
@@ -183,15 +183,15 @@ fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &s
         if !is_possible {
             return None;
         }
-        VERSION.toolchain(source, draft, first.cloned(), reason)
+        VERSION_SOURCE.toolchain(source, draft, first.cloned(), reason)
     });
 
-    with_toolchain.unwrap_or_else(|| VERSION.installed(source, draft, declared, reason))
+    with_toolchain.unwrap_or_else(|| VERSION_SOURCE.installed(source, draft, declared, reason))
 }
 
 /// The name of Debian's package with an extension, without `php-`.
 fn package_of(extension: &str) -> &str {
-    PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension)).map_or(extension, |(package, _)| package)
+    EXTENSION_PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension)).map_or(extension, |(package, _)| package)
 }
 
 /// The extensions that a project needs.
@@ -223,13 +223,13 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
         let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
         draft.arrange(
             format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
-            if source.has(FILE) { FILE } else { wordpress::SAMPLE },
+            if source.has(COMPOSER_FILE) { COMPOSER_FILE } else { wordpress::SAMPLE },
         );
     }
 }
 
 /// Finds the directory with the public pages.
 pub(crate) fn root(source: &Source<'_>) -> Option<DocumentRoot> {
-    let (page, directory) = ROOTS.into_iter().find(|(page, _)| source.has(page))?;
+    let (page, directory) = DOCUMENT_ROOTS.into_iter().find(|(page, _)| source.has(page))?;
     Some(DocumentRoot { page, directory })
 }

@@ -14,12 +14,12 @@ use crate::{Rule, Source, toml_text};
 
 pub(crate) use server::flask_application;
 
-const VERSION: VersionSource =
+const VERSION_SOURCE: VersionSource =
     VersionSource { plugin: runtime::PYTHON, files: &[".python-version", "runtime.txt"], numbers: 2 };
 /// The command that installs the packages of `uv.lock`.
 pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
 /// Files that only Python projects have, and the commands that install their packages.
-const PACKAGES: [(&str, &str); 6] = [
+const INSTALL_COMMANDS: [(&str, &str); 6] = [
     ("uv.lock", UV_SYNC),
     ("requirements.txt", ".venv/bin/pip install -r requirements.txt"),
     (
@@ -45,7 +45,7 @@ const PDM: (&str, &str) = (
 
 /// The facts about a Python project. `server` finds its program.
 struct Facts {
-    /// The file with its packages, and the command that installs them.
+    /// The file with the project's packages, and the command that installs them.
     packages: Option<(&'static str, String)>,
     is_django: bool,
 }
@@ -105,7 +105,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 /// Adds the version of Python, and its variables.
 pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
     let reason = packages(source).map_or("manage.py", |(file, _)| file);
-    draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
+    draft.language = Some(VERSION_SOURCE.language(source, draft, declared_version(source), reason));
     if source.follows(Rule::FittedVersions) {
         wheels::fit(source, &Dependencies::python(source), draft);
     }
@@ -156,7 +156,7 @@ pub(crate) fn is_project(source: &Source<'_>) -> bool {
 
 /// The file with the project's packages, and the command that installs them.
 fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
-    let first_listed = PACKAGES.into_iter().find(|(file, _)| source.has(file));
+    let first_listed = INSTALL_COMMANDS.into_iter().find(|(file, _)| source.has(file));
     let is_locked = first_listed.is_some_and(|(file, _)| file.ends_with(".lock"));
     let is_application = || {
         source.text("pyproject.toml").is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
@@ -238,5 +238,5 @@ fn names_package(source: &Source<'_>, name: &str) -> bool {
         return Dependencies::python(source).get(name).is_some_and(is_installed);
     }
 
-    PACKAGES.iter().filter_map(|(file, _)| source.text(file)).any(|text| text.to_ascii_lowercase().contains(name))
+    INSTALL_COMMANDS.iter().filter_map(|(file, _)| source.text(file)).any(|text| text.to_ascii_lowercase().contains(name))
 }

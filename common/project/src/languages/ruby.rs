@@ -9,14 +9,14 @@ use crate::languages::{frameworks, node};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 
-const FILE: &str = "Gemfile";
-const LOCK: &str = "Gemfile.lock";
+const GEMFILE: &str = "Gemfile";
+const LOCK_FILE: &str = "Gemfile.lock";
 /// The prefix that skips an installation while the gems stay the same.
-const CACHE: &str = "cached vendor/bundle Gemfile.lock Gemfile -- ";
-const VERSION: VersionSource = VersionSource { plugin: runtime::RUBY, files: &[".ruby-version"], numbers: 2 };
+const CACHE_PREFIX: &str = "cached vendor/bundle Gemfile.lock Gemfile -- ";
+const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::RUBY, files: &[".ruby-version"], numbers: 2 };
 
 /// Files that may be a Sinatra program, which has its own server.
-const PROGRAMS: [&str; 4] = ["app.rb", "main.rb", "server.rb", "web.rb"];
+const SINATRA_PROGRAMS: [&str; 4] = ["app.rb", "main.rb", "server.rb", "web.rb"];
 const ENV: [(&str, &str); 6] = [
     ("RACK_ENV", "production"),
     ("RAILS_ENV", "production"),
@@ -47,11 +47,11 @@ struct RubyServer {
 }
 
 fn detect(source: &Source<'_>) -> Option<Facts> {
-    let program = PROGRAMS.into_iter().find(|file| {
+    let program = SINATRA_PROGRAMS.into_iter().find(|file| {
         let text = source.text(file).unwrap_or_default();
         text.lines().map(str::trim).any(|line| line.replace('"', "'").starts_with("require 'sinatra"))
     });
-    let file = if source.text(FILE).is_some() { FILE } else { program? };
+    let file = if source.text(GEMFILE).is_some() { GEMFILE } else { program? };
 
     let used = frameworks::find(source, runtime::RUBY, &Dependencies::default());
     let sinatra = program.map(|file| (format!("ruby {file} -o 0.0.0.0 -p $PORT"), file));
@@ -59,7 +59,7 @@ fn detect(source: &Source<'_>) -> Option<Facts> {
 
     Some(Facts {
         file,
-        is_locked: source.has(LOCK),
+        is_locked: source.has(LOCK_FILE),
         has_rails_assets: source.has("bin/rails") && source.has_below("app/assets/"),
         server: server.map(|(command, file)| RubyServer { command, reason: file.to_owned() }),
     })
@@ -67,20 +67,20 @@ fn detect(source: &Source<'_>) -> Option<Facts> {
 
 /// The version in the Gemfile, or else the version that wrote the lock file.
 fn requested_version(source: &Source<'_>) -> Option<(String, &'static str)> {
-    for line in source.text(FILE).unwrap_or_default().lines() {
+    for line in source.text(GEMFILE).unwrap_or_default().lines() {
         // `ruby file: ".ruby-version"` refers to that file.
         if let Some(version) = line.trim().strip_prefix("ruby ")
             && version.bytes().any(|byte| byte.is_ascii_digit())
         {
-            return Some((version.trim().trim_matches(['"', '\'']).to_owned(), FILE));
+            return Some((version.trim().trim_matches(['"', '\'']).to_owned(), GEMFILE));
         }
     }
 
     // The lock file counts only if there are toolchains.
     source.toolchains?;
-    let text = source.text(LOCK)?;
+    let text = source.text(LOCK_FILE)?;
     let series = capture(pattern!(r"RUBY VERSION\s+ruby (\d+\.\d+)"), &text)?;
-    Some((series.to_owned(), LOCK))
+    Some((series.to_owned(), LOCK_FILE))
 }
 
 /// Adds a Ruby project; returns false for other projects.
@@ -89,18 +89,18 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
 
-    draft.language = Some(VERSION.language(source, draft, requested_version(source), facts.file));
+    draft.language = Some(VERSION_SOURCE.language(source, draft, requested_version(source), facts.file));
     for (name, value) in ENV {
         draft.set(name, value);
     }
 
-    let has_gems = facts.file == FILE;
+    let has_gems = facts.file == GEMFILE;
     if has_gems {
         if draft.tools.contains_key("ruby") {
-            draft.arrange(ACCEPT_ANY_PATCH, FILE);
+            draft.arrange(ACCEPT_ANY_PATCH, GEMFILE);
         }
-        let cache = if facts.is_locked { CACHE } else { "" };
-        draft.prepare(format!("{cache}bundle install"), FILE);
+        let cache = if facts.is_locked { CACHE_PREFIX } else { "" };
+        draft.prepare(format!("{cache}bundle install"), GEMFILE);
         node::add_assets(source, draft);
     }
     if facts.has_rails_assets {

@@ -6,7 +6,7 @@ use crate::languages::version::{declared, toolchain};
 use crate::plan::draft::{Draft, Program};
 use crate::{Source, toml_text};
 
-const FILE: &str = "Cargo.toml";
+const CARGO_FILE: &str = "Cargo.toml";
 const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain.toml", "rust-toolchain"];
 
 /// The program that a `Cargo.toml` runs by default; none if it has no package.
@@ -17,12 +17,12 @@ fn detect_program(text: &str) -> Option<String> {
 
 /// Adds a Rust project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let Some(text) = source.text(FILE) else {
+    let Some(text) = source.text(CARGO_FILE) else {
         return false;
     };
     let Some(program) = detect_program(&text) else {
         draft.refuse(format!(
-            "{FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"
+            "{CARGO_FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"
         ));
         return true;
     };
@@ -32,21 +32,21 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         Some((channel, file))
     });
     let declared = channel.or_else(|| declared::first(source, "rust", &["rust-toolchain"]));
-    if !toolchain::add(source, draft, "rust", declared, FILE) {
-        draft.require("cargo", "apt install cargo", FILE);
+    if !toolchain::add(source, draft, "rust", declared, CARGO_FILE) {
+        draft.require("cargo", "apt install cargo", CARGO_FILE);
     }
 
     let locked = if source.has("Cargo.lock") { " --locked" } else { "" };
     let build = format!(
         "CARGO_HOME=$XDG_CACHE_HOME/cargo cargo install{locked} --path . --root . --target-dir $XDG_CACHE_HOME/target"
     );
-    draft.prepare(build, FILE);
+    draft.prepare(build, CARGO_FILE);
 
     if draft.has_no_processes() {
-        draft.serve(Program::Shell(quoted(&format!("bin/{program}"))), FILE);
+        draft.serve(Program::Shell(quoted(&format!("bin/{program}"))), CARGO_FILE);
     } else {
         // A Procfile names the programs in `target/release`.
-        draft.arrange("mkdir -p target && ln -sfn ../bin target/release", FILE);
+        draft.arrange("mkdir -p target && ln -sfn ../bin target/release", CARGO_FILE);
     }
     true
 }

@@ -8,15 +8,15 @@ use crate::plan::draft::{Draft, Language, Program};
 use crate::platforms::netlify::{NETLIFY, publish_dir};
 use crate::{Source, toml_text};
 
-const MKDOCS: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
-const HUGO: [&str; 4] = ["hugo.toml", "hugo.yaml", "hugo.json", "config/_default/hugo.toml"];
+const MKDOCS_FILES: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
+const HUGO_FILES: [&str; 4] = ["hugo.toml", "hugo.yaml", "hugo.json", "config/_default/hugo.toml"];
 
 /// The alternative to the configuration of a web server.
 pub(crate) const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
 
 /// The configuration of a Hugo site. Other programs use its older name, `config.toml`, too.
 fn detect_hugo(source: &Source<'_>) -> Option<&'static str> {
-    HUGO.into_iter().find(|file| source.has(file)).or_else(|| {
+    HUGO_FILES.into_iter().find(|file| source.has(file)).or_else(|| {
         let text = source.text("config.toml")?;
         toml_text(&text, &["baseURL"]).or_else(|| toml_text(&text, &["baseurl"]))?;
         let folders = ["content/", "layouts/", "themes/"];
@@ -51,7 +51,7 @@ pub(crate) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
 pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
     let netlify = source.text(NETLIFY);
     if draft.has_no_processes()
-        && let Some((file, text)) = source.first_text(&MKDOCS)
+        && let Some((file, text)) = source.first_text(&MKDOCS_FILES)
     {
         draft.language.take_if(|language| language.plugin != runtime::PYTHON);
         draft.language.get_or_insert_with(|| Language::latest(runtime::PYTHON, file));

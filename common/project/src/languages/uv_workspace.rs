@@ -10,7 +10,7 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Process, Program, label};
 use crate::{Rule, Source, needs};
 
-const FILE: &str = "pyproject.toml";
+const PYPROJECT_FILE: &str = "pyproject.toml";
 
 /// Adds a workspace whose top has no program; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -41,14 +41,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
 /// True if a member uses other members, so that it cannot be installed on its own.
 pub(crate) fn uses_members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>, directory: &str) -> bool {
-    let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
+    let text = read(&format!("{directory}/{PYPROJECT_FILE}")).unwrap_or_default();
     pattern!(r"\bworkspace *= *true").is_match(&text)
         && directories(paths, read).iter().any(|member| member == directory)
 }
 
 /// The directories of the members.
 fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
-    let text = if paths.contains("uv.lock") { read(FILE).unwrap_or_default() } else { String::new() };
+    let text = if paths.contains("uv.lock") { read(PYPROJECT_FILE).unwrap_or_default() } else { String::new() };
     let list = |key| crate::toml_list(&text, &["tool", "uv", "workspace", key]);
     let included = list("members");
     let excluded = list("exclude");
@@ -56,7 +56,7 @@ fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) 
 
     paths
         .iter()
-        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'))
+        .filter_map(|path| path.strip_suffix(PYPROJECT_FILE)?.strip_suffix('/'))
         .filter(|directory| patterns.matches(directory))
         .map(str::to_owned)
         .collect()
@@ -105,7 +105,7 @@ impl Workspace {
             }
             draft.add_member(directory, member_draft);
         }
-        members::finish(source, FILE, &self.applications, draft);
+        members::finish(source, PYPROJECT_FILE, &self.applications, draft);
     }
 }
 
@@ -115,12 +115,12 @@ fn is_worker(directory: &str) -> bool {
 
 /// The program of a member: its web server, or the first script of a worker.
 fn program(source: &Source<'_>, directory: &str) -> Option<server::WebServer> {
-    let text = source.text(FILE).unwrap_or_default();
+    let text = source.text(PYPROJECT_FILE).unwrap_or_default();
     let script = capture(pattern!(r#"(?m)^\[project\.scripts\]\s+"?([\w.-]+)"? *="#), &text);
     if let Some(script) = script
         && is_worker(directory)
     {
-        return Some(server::WebServer { command: quoted(script), package: "", reason: FILE.to_owned() });
+        return Some(server::WebServer { command: quoted(script), package: "", reason: PYPROJECT_FILE.to_owned() });
     }
     // A library may have a `main.py` too.
     server::find(source).filter(|server| !server.command.starts_with("python ") || is_worker(directory))

@@ -34,7 +34,7 @@ pub(crate) struct VersionSource {
 }
 
 impl VersionSource {
-    /// The name of its tool, which is also the name of its official image.
+    /// The name of the tool, which is also the name of its official image.
     fn name(&self) -> &'static str {
         self.plugin.rsplit('.').next().unwrap_or_default()
     }

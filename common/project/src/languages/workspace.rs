@@ -16,7 +16,7 @@ use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program, label};
 use crate::{Rule, Source, needs};
 
-const PNPM: &str = "pnpm-workspace.yaml";
+const PNPM_WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
 
 /// A project in a workspace.
 struct Member {
@@ -36,8 +36,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     }
 
-    if let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
-        draft.leave_out(format!("{PNPM}:{}: {}", fault.line, fault.message));
+    if let Some(Err(fault)) = source.text(PNPM_WORKSPACE_FILE).map(|text| parse_foreign(&text)) {
+        draft.leave_out(format!("{PNPM_WORKSPACE_FILE}:{}: {}", fault.line, fault.message));
     }
     for notice in invalid_member_notices(source.paths, source.read) {
         draft.notice(notice);
@@ -255,7 +255,7 @@ fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
         .into_iter()
         .flatten()
         .filter_map(Value::as_str);
-    let pnpm = read(PNPM).and_then(|text| parse_foreign(&text).ok());
+    let pnpm = read(PNPM_WORKSPACE_FILE).and_then(|text| parse_foreign(&text).ok());
     let listed_for_pnpm = pnpm.iter().flat_map(|(root, _)| root.one_or_more("packages")).filter_map(|node| node.text());
     let (excluded, included): (Vec<&str>, Vec<&str>) =
         listed.chain(listed_for_pnpm).partition(|glob| glob.starts_with('!'));

@@ -25,7 +25,7 @@ pub(crate) struct File {
     pub(crate) path: String,
     /// The text, in which comments have become empty lines.
     pub(crate) text: String,
-    /// True if the application certainly loads it when it starts.
+    /// True if the application certainly loads the file when it starts.
     pub(crate) is_loaded: bool,
     /// The offset at which each line ends.
     line_ends: Vec<usize>,

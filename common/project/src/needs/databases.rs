@@ -29,7 +29,7 @@ struct Product {
     words: &'static str,
 }
 
-const SQL: [Product; 2] = [
+const SQL_PRODUCTS: [Product; 2] = [
     Product {
         plugin: POSTGRES,
         name: "db",
@@ -45,7 +45,7 @@ const SQL: [Product; 2] = [
         words: r"(?i)mysql|maria|trilogy",
     },
 ];
-const OTHERS: [Product; 2] = [
+const OTHER_PRODUCTS: [Product; 2] = [
     Product {
         plugin: MONGODB,
         name: "mongo",
@@ -69,7 +69,7 @@ pub(super) fn add(
 ) -> Storage {
     let sql = sql_product(survey, variables, django);
     let others =
-        OTHERS.iter().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+        OTHER_PRODUCTS.iter().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
 
     let mut storage = Storage::Files;
     for (index, (product, reason)) in sql.clone().into_iter().chain(others).enumerate() {
@@ -123,7 +123,7 @@ pub(super) fn add(
         }
         variables.retain(|name, _| !env.contains_key(name));
         let database = Database::new(product.name, product.plugin, &reason);
-        provide(survey, Database { env, ..database }, draft);
+        provide_database(survey, Database { env, ..database }, draft);
     }
     storage
 }
@@ -198,7 +198,7 @@ fn sql_product(
     variables: &Variables,
     django: Option<&Settings>,
 ) -> Option<(&'static Product, String)> {
-    let named = |text: &str| SQL.iter().find(|product| compile(product.words).is_match(text));
+    let named = |text: &str| SQL_PRODUCTS.iter().find(|product| compile(product.words).is_match(text));
     // These tools have one kind of database, which the project states.
     let stated =
         survey.code.find(pattern!(r#"datasource \w+ *\{[^}]*provider *= *"(\w+)"|drizzle-orm/(pg|mysql|sqlite)-core"#));
@@ -229,7 +229,7 @@ fn sql_product(
         let in_code = survey.code.0.iter().filter(|file| words.is_match(&file.text)).count();
         (texts.filter(|text| words.is_match(text)).count(), in_code)
     };
-    SQL.iter()
+    SQL_PRODUCTS.iter()
         .rev()
         .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())))
         .max_by_key(|(product, _)| mentions(product))
@@ -240,13 +240,13 @@ fn sql_product(
 fn add_implicit(survey: &Survey<'_>, django: Option<&Settings>, env: &mut BTreeMap<String, String>) -> bool {
     // The name PGHOST can be in a table, where it is not recognized as a variable.
     let names_host = survey.source.follows(Rule::PostgresClients)
-        && !survey.packages.has(SQL[1].drivers)
+        && !survey.packages.has(SQL_PRODUCTS[1].drivers)
         && !survey.existing.variables.contains_key("PGHOST")
         && survey.code.0.iter().any(|file| file.text.contains("PGHOST"));
     let bare_client = pattern!(r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)");
 
     if survey.language == runtime::RUBY && survey.packages.has("mysql2|trilogy") {
-        env.insert("DATABASE_URL".to_owned(), url_template(survey, &SQL[1], None));
+        env.insert("DATABASE_URL".to_owned(), url_template(survey, &SQL_PRODUCTS[1], None));
     } else if names_host || survey.code.find(bare_client).is_some() {
         let parts = [
             ("PGHOST", "hostname"),
@@ -292,7 +292,7 @@ fn report_fixed_address(survey: &Survey<'_>, product: &Product, draft: &mut Draf
 }
 
 /// Adds a service with its variables. If the application has one already, the variables refer to that service.
-fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
+fn provide_database(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     let names: Vec<&str> = database.env.keys().map(String::as_str).collect();
     if !names.is_empty() {
         let title = service::database(database.plugin).map_or("", |kind| kind.title);

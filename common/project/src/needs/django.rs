@@ -16,8 +16,8 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft};
 use crate::plan::rules::Rule;
 
-const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
-const WRAPPER: &str = include_str!("django.py");
+const SETTINGS_VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
+const WRAPPER_SOURCE: &str = include_str!("django.py");
 /// The end of the wrapper, for settings that leave the key to a file that is not in the repository.
 const MISSING_KEY: &str = "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
 /// Another end of the wrapper, for code that joins these settings with `/`.
@@ -30,7 +30,7 @@ for name in ("STATIC_ROOT", "MEDIA_ROOT"):
 const COMPUTED_URL: &str = include_str!("django_static.py");
 /// The wrapper's name is the name of the settings with this ending. It is in the same package, so that imports happen
 /// in the same order.
-const SUFFIX: &str = "_paasmaker";
+const WRAPPER_SUFFIX: &str = "_paasmaker";
 /// The directory in which the wrapper collects static files. `staticfiles` may be one of the project's sources.
 const STATIC_ROOT: &str = "collected-static";
 
@@ -63,8 +63,8 @@ impl Settings {
     pub(super) fn find(survey: &mut Survey<'_>, draft: &Draft) -> Option<Self> {
         let manage = survey.uses("Django")?.file.clone();
         let top = manage.strip_suffix("manage.py")?;
-        let chosen = survey.existing.variables.get(VARIABLE);
-        let named = chosen.or_else(|| draft.env.get(VARIABLE)).cloned();
+        let chosen = survey.existing.variables.get(SETTINGS_VARIABLE);
+        let named = chosen.or_else(|| draft.env.get(SETTINGS_VARIABLE)).cloned();
         let module = match named.filter(|module| chosen.is_some() || module.contains("prod")) {
             Some(module) => module,
             None => default_module(survey, top, draft)?,
@@ -145,7 +145,7 @@ impl Settings {
             .value("DEBUG")
             .filter(|(_, value)| value.starts_with("True"))
             .map(|(assignment, _)| assignment.place());
-        let media = self.media(survey, draft);
+        let media = self.keep_uploads(survey, draft);
         let adaptable_file = if self.is_adaptable { self.files.0.first() } else { None };
         let Some(file) = adaptable_file else {
             if let Some(place) = debug {
@@ -173,8 +173,8 @@ impl Settings {
 
         self.serve_files(survey, file, media.as_deref(), draft);
 
-        let path = format!("{}{SUFFIX}.py", file.path.trim_end_matches(".py").trim_end_matches("/__init__"));
-        let mut text = WRAPPER
+        let path = format!("{}{WRAPPER_SUFFIX}.py", file.path.trim_end_matches(".py").trim_end_matches("/__init__"));
+        let mut text = WRAPPER_SOURCE
             .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
@@ -201,7 +201,7 @@ impl Settings {
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
         let summary = "these settings are used, with the cluster's hostnames, database and paths";
         draft.prepare.insert(0, Command::script(write, &file.path, summary));
-        draft.replace(VARIABLE, format!("{}{SUFFIX}", self.module));
+        draft.replace(SETTINGS_VARIABLE, format!("{}{WRAPPER_SUFFIX}", self.module));
     }
 
     /// Collects the static files, and lets the node serve them and the public uploads.
@@ -244,7 +244,7 @@ impl Settings {
     }
 
     /// Keeps the uploads, if the project has any on its disk. Returns their directory.
-    fn media(&self, survey: &Survey<'_>, draft: &mut Draft) -> Option<String> {
+    fn keep_uploads(&self, survey: &Survey<'_>, draft: &mut Draft) -> Option<String> {
         // `/data` has the application's directory services.
         if draft.is_image()
             || self

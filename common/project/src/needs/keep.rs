@@ -8,7 +8,7 @@ use crate::languages::python::settings_with;
 use crate::plan::draft::Draft;
 
 /// A file that identifies an application, and the paths with its data.
-const APPLICATIONS: &[(&str, &[&str])] = &[
+const PATHS_BY_MARKER_FILE: &[(&str, &[&str])] = &[
     // WordPress.
     ("wp-config-sample.php", &["wp-content/uploads"]),
     // MediaWiki.
@@ -30,11 +30,11 @@ const APPLICATIONS: &[(&str, &[&str])] = &[
 ];
 
 /// Packages of npm that are applications, and the paths with their data.
-const PACKAGES: [(&str, &str); 2] = [("node-red", ".node-red/"), ("n8n", ".n8n/")];
+const PATHS_BY_NPM_PACKAGE: [(&str, &str); 2] = [("node-red", ".node-red/"), ("n8n", ".n8n/")];
 
 /// Adds the paths with the project's data.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    for (file, paths) in APPLICATIONS.iter().filter(|(file, _)| source.has(file)) {
+    for (file, paths) in PATHS_BY_MARKER_FILE.iter().filter(|(file, _)| source.has(file)) {
         for path in *paths {
             draft.keep(path, file);
         }
@@ -55,7 +55,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
 
     let package: Value =
         source.text("package.json").and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-    for (name, path) in PACKAGES {
+    for (name, path) in PATHS_BY_NPM_PACKAGE {
         if package.get("name").is_some_and(|own_name| own_name == name)
             || package.pointer(&format!("/dependencies/{name}")).is_some()
         {

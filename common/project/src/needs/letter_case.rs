@@ -9,7 +9,7 @@ use crate::pattern::pattern;
 use crate::plan::draft::Draft;
 
 /// The endings that an import can leave out.
-const ENDINGS: [&str; 6] = ["", ".js", ".ts", ".jsx", ".tsx", ".json"];
+const IMPORT_ENDINGS: [&str; 6] = ["", ".js", ".ts", ".jsx", ".tsx", ".json"];
 /// The most links that a build makes.
 const LINKS_MAX: usize = 50;
 
@@ -39,7 +39,7 @@ pub(super) fn add(survey: &Survey<'_>, draft: &mut Draft) {
             }
 
             let written = [names.as_slice(), &[name]].concat().join("/");
-            let candidates = ENDINGS.map(|ending| format!("{written}{ending}"));
+            let candidates = IMPORT_ENDINGS.map(|ending| format!("{written}{ending}"));
             if candidates.iter().any(|path| entries.contains(path.as_str())) {
                 names.push(name);
             } else if let Some((link, real)) =

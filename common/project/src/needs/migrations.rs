@@ -14,7 +14,7 @@ use crate::plan::rules::Rule;
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
 /// Runs the file in its argument if the database has no tables. Such files often drop tables first.
-const ONCE: &str = concat!(
+const RUN_IF_NO_TABLES: &str = concat!(
     r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); "#,
     "await client.connect(); ",
     r#"if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) "#,
@@ -144,7 +144,7 @@ fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         pattern!(r"(?i)bcrypt|argon|insert into \W?\w*(user|admin|account)|(user|admin)s?\.\w*create").is_match(&text);
     if plugin == POSTGRES && survey.packages.has("pg") && !needs_shell && !has_accounts && !draft.is_image() {
         let summary = "it creates the tables if the database has none";
-        return draft.release_commands.push(Command::script(format!("{ONCE} {path}"), file, summary));
+        return draft.release_commands.push(Command::script(format!("{RUN_IF_NO_TABLES} {path}"), file, summary));
     }
 
     let suggested = draft.databases.iter().find(|database| database.plugin == plugin).map(|database| &database.name);

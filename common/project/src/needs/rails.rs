@@ -6,7 +6,7 @@ use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
 use crate::plan::rules::Rule;
 
-const FILE: &str = "config/database.yml";
+const DATABASE_FILE: &str = "config/database.yml";
 
 /// Adds a service for each entry of `production` after the first. In one database, Rails would skip their schemas.
 pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
@@ -21,7 +21,7 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
     }
 
     // The file has Ruby in it, and need not be YAML before the Ruby has run.
-    let text = survey.source.text(FILE).unwrap_or_default().replace('\r', "") + "\n";
+    let text = survey.source.text(DATABASE_FILE).unwrap_or_default().replace('\r', "") + "\n";
     let production = capture(pattern!(r"(?m)^production:.*\n((?:[ \t#].*\n|\n)*)"), &text).unwrap_or_default();
     let entries: Vec<[&str; 2]> = pattern!(r"(?m)^  (\w+): *(?:&\w+ *)?\n((?:    .*\n)*)")
         .captures_iter(production)
@@ -36,7 +36,7 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
         if name == "primary" || pattern!(r"replica: *true|sqlite|url:").is_match(settings) {
             continue;
         }
-        let mut database = Database::new(&format!("db-{name}"), plugin, FILE);
+        let mut database = Database::new(&format!("db-{name}"), plugin, DATABASE_FILE);
         database.set(&format!("{}_DATABASE_URL", name.to_ascii_uppercase()), scheme.as_deref().unwrap_or("{url}"));
         draft.databases.push(database);
     }

@@ -23,7 +23,7 @@ const CLASSES_MAX: usize = 50;
 pub(super) struct Variable {
     /// The first place that names it.
     pub(super) place: String,
-    /// The line of code that first reads it; empty if only an example names it.
+    /// The line of code that first reads the variable; empty if only an example names it.
     pub(super) line: String,
     /// The value that the application falls back to; empty if the default is not a literal. It may be secret.
     pub(super) default: Option<String>,

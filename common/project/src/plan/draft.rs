@@ -119,7 +119,7 @@ pub(crate) struct DraftTool {
     pub(crate) wanted: String,
     /// The file that it comes from.
     pub(crate) reason: String,
-    /// Its line in the plan.
+    /// The tool's line in the plan.
     pub(crate) summary: String,
 }
 
@@ -192,7 +192,7 @@ pub(crate) enum Program {
 }
 
 /// The placeholder for the application's name in notices.
-const APP: &str = "APP";
+const APP_PLACEHOLDER: &str = "APP";
 
 /// The command for a server that is only known after the build, which writes this script.
 pub(crate) const BUILT_SERVER: &str = "sh .server/start";
@@ -207,7 +207,7 @@ pub(crate) const IMPORT_CHECK: &str = "python -c \"import sys; sys.path = list(f
     gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
 
 /// The ending of a guess in the plan.
-const GUESS: &str = " (a guess)";
+const GUESS_SUFFIX: &str = " (a guess)";
 
 /// The instance type that gets the requests.
 pub(crate) const WEB: &str = "web";
@@ -378,7 +378,7 @@ impl Draft {
 
     /// Adds a line to the plan that only patterns in the code support.
     pub(crate) fn guess(&mut self, place: &str, conclusion: &str) {
-        self.explain(place, format!("{conclusion}{GUESS}"));
+        self.explain(place, format!("{conclusion}{GUESS_SUFFIX}"));
     }
 
     /// Changes the lines of the plan with a variable's guessed value.
@@ -386,7 +386,7 @@ impl Draft {
         let start = format!("{name} is `");
         for conclusion in &mut self.conclusions {
             if conclusion.text.starts_with(&start) {
-                conclusion.text = format!("{start}{value}`{GUESS}");
+                conclusion.text = format!("{start}{value}`{GUESS_SUFFIX}");
             }
         }
     }
@@ -397,7 +397,7 @@ impl Draft {
         for env in processes.chain([&mut self.env]) {
             env.remove(name);
         }
-        let advice = format!("`pm env set {APP} {name}`");
+        let advice = format!("`pm env set {APP_PLACEHOLDER} {name}`");
         self.warnings.retain(|warning| !warning.contains(&advice));
     }
 
@@ -440,7 +440,7 @@ impl Draft {
         self.env.insert(name.to_owned(), value.into());
     }
 
-    /// Adds the type that gets the requests, unless there is one.
+    /// Adds the type that gets the requests, unless that type already exists.
     pub(crate) fn serve(&mut self, program: Program, reason: &str) {
         if self.processes.iter().all(|process| process.name != WEB) {
             self.processes.push(Process::new(WEB, program, reason));

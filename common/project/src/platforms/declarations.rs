@@ -29,7 +29,7 @@ const PLATFORMS: [(&str, Reader, Option<Rule>); 4] = [
 /// The directories in which these platforms put a project's code.
 const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
 /// The directory of the package that stands in for a disk outside of the package.
-const DISK: &str = "disk";
+const DISK_DIRECTORY: &str = "disk";
 
 /// Adds the first file of `PLATFORMS` that the project has, and then `nixpacks.toml`.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
@@ -141,10 +141,10 @@ fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
         return move_variables(&path, inside, draft);
     }
 
-    draft.keep(DISK, reason);
-    move_variables(&path, DISK, draft);
+    draft.keep(DISK_DIRECTORY, reason);
+    move_variables(&path, DISK_DIRECTORY, draft);
     draft.notice(format!(
-        "{reason}: the disk is in `{DISK}` of the application's directory, not in {path}: \
+        "{reason}: the disk is in `{DISK_DIRECTORY}` of the application's directory, not in {path}: \
          variables follow it, but paths in the code do not"
     ));
 }

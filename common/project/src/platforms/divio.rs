@@ -6,14 +6,14 @@ use crate::plan::draft::Draft;
 use crate::platforms::procfile;
 
 /// The files that Divio's tools write.
-const MARKERS: [&str; 3] = [".divio/config.json", ".aldryn", "app.flavour"];
+const MARKER_FILES: [&str; 3] = [".divio/config.json", ".aldryn", "app.flavour"];
 
 /// The port to which Divio sent requests, whatever the image exposes.
 const PORT: u16 = 80;
 
 /// The draft for a project of Divio; none for other projects.
 pub(crate) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
-    if !source.has(docker::FILE) || !MARKERS.iter().any(|file| source.has_anywhere(file)) {
+    if !source.has(docker::FILE) || !MARKER_FILES.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
 

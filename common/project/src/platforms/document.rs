@@ -30,7 +30,7 @@ type Locate<'a> = &'a dyn Fn(usize) -> String;
 /// A JSON file, for finding the lines of its keys.
 struct JsonFile<'a> {
     name: &'a str,
-    /// The texts between its quotation marks, each with its line.
+    /// The texts between the file's quotation marks, each with its line.
     words: BTreeSet<(&'a str, u32)>,
 }
 

@@ -7,11 +7,11 @@ use crate::plan::draft::{Command, Draft, Process, Program, WEB};
 
 pub(crate) const FILE: &str = "Procfile";
 /// The names of release commands, on Heroku and on Divio.
-const RELEASE: [&str; 2] = ["release", "migrate"];
+const RELEASE_COMMAND_NAMES: [&str; 2] = ["release", "migrate"];
 /// Heroku's web servers for PHP. The last argument is the directory.
 const PHP_SERVERS: [&str; 2] = ["heroku-php-apache2", "heroku-php-nginx"];
 /// Sourced before each process, as on Heroku.
-const PROFILE: &str = ".profile";
+const PROFILE_FILE: &str = ".profile";
 
 /// Adds the processes of a Procfile; returns false if it is missing or empty.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -32,7 +32,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             continue;
         };
 
-        if RELEASE.contains(&name) {
+        if RELEASE_COMMAND_NAMES.contains(&name) {
             if let Some(earlier) = draft.release_commands.pop() {
                 draft.notice(format!("{}: `{}` is replaced by {location}", earlier.reason, earlier.text));
             }
@@ -85,7 +85,7 @@ fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Proc
     }
 
     let command =
-        if source.has(PROFILE) { format!(". ./{PROFILE}; {}", with_exec(command)) } else { command.to_owned() };
+        if source.has(PROFILE_FILE) { format!(". ./{PROFILE_FILE}; {}", with_exec(command)) } else { command.to_owned() };
     Process::new(name, Program::Shell(command), reason)
 }
 

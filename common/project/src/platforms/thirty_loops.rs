@@ -17,10 +17,10 @@ use crate::{DetectionError, Source};
 pub(crate) const FILE: &str = "thirty.ini";
 /// The files with the variables, in the formats that programs of that time read.
 const VARIABLES: &str = "environment_file conf/environment.conf conf/environment.json";
-const REQUIREMENTS: &str = "requirements.txt";
+const REQUIREMENTS_FILE: &str = "requirements.txt";
 
 /// The supported keys with their sections. An empty key stands for all keys of its section. Other keys are reported.
-const KEYS: [(&str, &str); 13] = [
+const SUPPORTED_KEYS: [(&str, &str); 13] = [
     ("environment", "root"),
     ("environment", "requirements"),
     ("environment", "systempackages"),
@@ -61,7 +61,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Detect
     let configuration = Configuration::of(entries);
     configuration.warn_unsupported(source, draft);
     move_source(draft, "current", FILE);
-    let server = configuration.server(source, draft)?;
+    let server = configuration.choose_server(source, draft)?;
     configuration.add_python(source, draft, server.as_ref());
     configuration.set_variables(draft);
     configuration.add_processes(draft, server);
@@ -119,7 +119,7 @@ impl Configuration {
     }
 
     /// The web server, which the file does not name.
-    fn server(&self, source: &Source<'_>, draft: &mut Draft) -> Result<Option<Program>, DetectionError> {
+    fn choose_server(&self, source: &Source<'_>, draft: &mut Draft) -> Result<Option<Program>, DetectionError> {
         let has = |file: &str| source.has(&format!("{}{file}", self.base));
         let wsgi = self.get("wsgi", "entrypoint");
         let settings = self.get("django", "settings");
@@ -140,7 +140,7 @@ impl Configuration {
         }
         if let Some(settings) = settings {
             draft.set("DJANGO_SETTINGS_MODULE", settings);
-            return Ok(Some(self.gunicorn(DJANGO)));
+            return Ok(Some(self.gunicorn(DJANGO_APPLICATION)));
         }
 
         let directory = self.root.trim_start_matches("/app/").to_owned();
@@ -164,7 +164,7 @@ impl Configuration {
         let runs_php = self.entries.iter().any(|entry| entry.value.contains("php-fpm"));
         let has_node = [self.base.as_str(), ""].iter().any(|base| source.has(&format!("{base}package.json")));
         let has_python =
-            server.is_some() || source.has(REQUIREMENTS) || self.get("environment", "requirements").is_some();
+            server.is_some() || source.has(REQUIREMENTS_FILE) || self.get("environment", "requirements").is_some();
         let is_only_node = has_node && !has_python;
         let is_php_or_static = runs_php || matches!(server, Some(Program::Pages(_) | Program::Files(_)));
         if is_php_or_static || is_only_node {
@@ -174,7 +174,7 @@ impl Configuration {
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
         draft.arrange("python3 -m venv .venv && ln -s .venv env", FILE);
 
-        let default_file = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
+        let default_file = || source.has(REQUIREMENTS_FILE).then(|| REQUIREMENTS_FILE.to_owned());
         let mut packages = String::new();
         if server.is_some() {
             packages.push_str(" gunicorn");
@@ -262,7 +262,7 @@ impl Configuration {
                 if let Some(settings) = words.next() {
                     draft.set("DJANGO_SETTINGS_MODULE", settings);
                 }
-                self.gunicorn(DJANGO)
+                self.gunicorn(DJANGO_APPLICATION)
             }
             first if first.ends_with("php-fpm") => Program::Pages(self.root.trim_start_matches("/app/").to_owned()),
             _ => Program::Shell(format!("cd {} && {}", quoted(&self.root), with_exec(&entry.value))),
@@ -316,9 +316,9 @@ impl Configuration {
     }
 }
 
-/// True if `KEYS` includes the key of this entry.
+/// True if `SUPPORTED_KEYS` includes the key of this entry.
 fn is_supported(entry: &Entry) -> bool {
-    KEYS.iter().any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
+    SUPPORTED_KEYS.iter().any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
 }
 
 /// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping the
@@ -345,4 +345,4 @@ fn add_database(location: &str, draft: &mut Draft) {
 }
 
 /// Finds the application of any Django project by its settings.
-const DJANGO: &str = "django.core.wsgi:get_wsgi_application()";
+const DJANGO_APPLICATION: &str = "django.core.wsgi:get_wsgi_application()";

@@ -106,7 +106,7 @@ impl ImageConfig {
         self.field(|config| &config.user).map_or("", String::as_str)
     }
 
-    /// The signal that stops it, if it names a known one.
+    /// The image's stop signal, if it names a known signal.
     pub fn stop_signal(&self) -> Option<StopSignal> {
         StopSignal::parse(self.field(|config| &config.stop_signal)?)
     }
@@ -116,7 +116,7 @@ impl ImageConfig {
         self.field(|config| &config.volumes).into_iter().flat_map(BTreeMap::keys)
     }
 
-    /// Its TCP ports.
+    /// The image's TCP ports.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.field(|config| &config.exposed_ports)
             .into_iter()
@@ -125,7 +125,7 @@ impl ImageConfig {
             .filter(|port| *port != 0)
     }
 
-    /// The port for requests: the one in its variable `PORT`, or else the exposed one that most likely serves HTTP.
+    /// The port for requests: the image's variable `PORT`, or else the exposed port that most likely serves HTTP.
     pub fn port(&self) -> Option<u16> {
         let from_variable = self
             .variables()
@@ -140,7 +140,7 @@ impl ImageConfig {
         from_variable.or_else(|| self.ports().min_by_key(rank))
     }
 
-    /// Its health check.
+    /// The image's health check.
     pub fn health(&self) -> Option<HealthCommand> {
         let check = self.field(|config| &config.healthcheck)?;
         let arguments = match check.test.as_deref()? {

@@ -26,7 +26,7 @@ const ARGUMENT_MARKER: char = '\u{2}';
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ContainerSpec {
-    /// Its only variables, as templates. If this is set, its commands are templates too.
+    /// The container's only variables, as templates. If this is set, its commands are templates too.
     pub environment: Option<BTreeMap<String, String>>,
     /// True if it gets the application's variables in addition.
     pub inherits: bool,
@@ -60,7 +60,7 @@ pub enum Readiness {
     /// It has run for `standalone_wait`.
     #[default]
     Started,
-    /// Its health check has passed.
+    /// The container's health check has passed.
     Healthy,
     /// It has exited with code 0.
     Completed,
@@ -77,7 +77,7 @@ impl ContainerSpec {
         self.environment.is_some() && !self.inherits
     }
 
-    /// Marks the words of one of its commands that [`fill_argument`] must fill.
+    /// Marks the words of one of the container's commands that [`fill_argument`] must fill.
     pub fn mark_arguments(&self, mut words: Vec<String>) -> Vec<String> {
         if self.environment.is_some() {
             for word in words.iter_mut().filter(|word| word.contains('$')) {

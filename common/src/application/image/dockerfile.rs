@@ -10,17 +10,17 @@ pub struct Instruction {
     pub line: usize,
     /// The comments and blank lines before it.
     pub comments: String,
-    /// Its lines as they were written, without here-documents.
+    /// The instruction's lines as they were written, without here-documents.
     pub original: String,
     /// `ONBUILD` and a space, or nothing.
     pub prefix: &'static str,
-    /// Its name in upper case; empty for the comments at the end of the file.
+    /// The instruction's name in upper case; empty for the comments at the end of the file.
     pub name: String,
-    /// Its leading flags, such as `--from=build`.
+    /// The instruction's leading flags, such as `--from=build`.
     pub flags: Vec<String>,
     /// The text after the flags, joined into one line.
     pub arguments: String,
-    /// Its here-documents, in order.
+    /// The instruction's here-documents, in order.
     pub documents: Vec<HereDocument>,
 }
 
@@ -31,7 +31,7 @@ pub struct HereDocument {
     pub word: String,
     /// The line that ends it.
     pub delimiter: String,
-    /// Its text with Unix line endings; none if the delimiter is missing.
+    /// The here-document's text with Unix line endings; none if the delimiter is missing.
     pub text: Option<String>,
 }
 

@@ -24,14 +24,14 @@ pub const VOLUMES_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 180;
 
 /// Directories that images declare as volumes only for speed. Keeping them would tie the application to one machine.
-const DISPOSABLE: [&str; 6] = ["/tmp", "/run", "/var/tmp", "/var/run", "/var/log", "/var/cache"];
+const DISPOSABLE_DIRECTORIES: [&str; 6] = ["/tmp", "/run", "/var/tmp", "/var/run", "/var/log", "/var/cache"];
 
 /// A persistent directory of an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Volume {
     /// The name of its directory in the service. Types that use the same name share their files.
     pub name: String,
-    /// Its path in the image.
+    /// The volume's path in the image.
     pub path: String,
     /// True if the path is a link to the file with the same name in the directory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -47,11 +47,11 @@ pub fn absolute_path(text: &str) -> Option<String> {
 
 /// True for a volume of an image that does not persist unless the manifest lists it.
 pub fn is_disposable(path: &str) -> bool {
-    DISPOSABLE.iter().any(|directory| Path::new(path).starts_with(directory))
+    DISPOSABLE_DIRECTORIES.iter().any(|directory| Path::new(path).starts_with(directory))
 }
 
 impl Volume {
-    /// Its path as `pm keep` would name it, if that is a valid kept path.
+    /// The volume's path as `pm keep` would name it, if that is a valid kept path.
     pub fn kept_path(&self) -> Option<KeptPath> {
         let ending = if self.is_file { "" } else { "/" };
         let path = KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()?;
@@ -64,7 +64,7 @@ impl Volume {
         !self.is_file && path.is_directory() && !path.is_in_image() && self.name == name
     }
 
-    /// The path of its directory or its file in the service.
+    /// The path of the volume's directory or its file in the service.
     pub fn stored_path(&self) -> PathBuf {
         let mut stored = PathBuf::from(&self.name);
         if self.is_file {

@@ -47,18 +47,18 @@ fn mask(component: &CronComponent, first: u16) -> u64 {
 }
 
 /// A month of each length, shortest first, as year and month.
-const LENGTHS: [(i32, u32); 4] = [(2023, 2), (2024, 2), (2023, 4), (2023, 1)];
+const MONTHS_BY_LENGTH: [(i32, u32); 4] = [(2023, 2), (2024, 2), (2023, 4), (2023, 1)];
 
 /// Asks croner about each day of each kind of month.
 fn days_by_month(cron: &Cron) -> [u32; MONTH_KINDS] {
-    let [.., longest] = LENGTHS;
+    let [.., longest] = MONTHS_BY_LENGTH;
     let parsed = &cron.pattern;
     // Only days counted from the end of a month depend on its length.
     let depends_on_length = parsed.days.has_modifiers() || parsed.days_of_week.has_modifiers();
     let weekdays = || weekdays_from(Weekday::Sunday).take(7);
 
     if depends_on_length {
-        let kinds = LENGTHS.into_iter().flat_map(|month| weekdays().map(move |day| (month, day)));
+        let kinds = MONTHS_BY_LENGTH.into_iter().flat_map(|month| weekdays().map(move |day| (month, day)));
         table(kinds.map(|(month, first)| month_days(cron, month, first)))
     } else {
         let rows: Vec<u32> = weekdays().map(|first| month_days(cron, longest, first)).collect();

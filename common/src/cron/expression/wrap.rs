@@ -6,12 +6,12 @@ use super::Field;
 /// Replaces the ranges in a field that wrap around with lists. Steps continue across the end.
 pub(super) fn as_lists(text: &str, field: &Field) -> String {
     let entries: Vec<String> =
-        text.split(',').map(|entry| wrapped(entry, field).unwrap_or_else(|| entry.to_owned())).collect();
+        text.split(',').map(|entry| expand_wrapping_range(entry, field).unwrap_or_else(|| entry.to_owned())).collect();
     entries.join(",")
 }
 
 /// The values of a range that wraps around; none for other entries.
-fn wrapped(entry: &str, field: &Field) -> Option<String> {
+fn expand_wrapping_range(entry: &str, field: &Field) -> Option<String> {
     let (body, step) = entry.split_once('/').unwrap_or((entry, "1"));
     let (first, last) = body.split_once('-')?;
     let first = field.number(first)?;

@@ -12,7 +12,7 @@ use crate::text::is_alphanumeric_or;
 pub(super) static VARIABLES: Pairs = Pairs { name: variable_name, value: &VARIABLE };
 
 impl Checker<'_> {
-    pub(super) fn pairs(&mut self, located: &LocatedValue<'_>, rules: &Pairs) {
+    pub(super) fn check_pairs(&mut self, located: &LocatedValue<'_>, rules: &Pairs) {
         let Content::Map(entries) = &located.node.content else {
             return self.expected_mapping(located, "a mapping from variables to values, such as `LOG_LEVEL: info`");
         };
@@ -29,16 +29,16 @@ impl Checker<'_> {
                 self.faults.push(entry.position, &inner.path, message);
             }
             if inner.node.is_null() {
-                self.unexpected(&inner, "text, or \"\" for an empty value");
+                self.report_unexpected(&inner, "text, or \"\" for an empty value");
             } else {
-                self.text(&inner, rules.value);
+                self.check_text(&inner, rules.value);
             }
         }
     }
 
     pub(super) fn free_form_map(&mut self, located: &LocatedValue<'_>) {
         if !matches!(located.node.content, Content::Map(_)) {
-            return self.unexpected(located, "a mapping");
+            return self.report_unexpected(located, "a mapping");
         }
         self.free_form(located);
     }

@@ -8,7 +8,7 @@ use super::{Line, Mistake};
 use crate::text::is_alphanumeric_or;
 
 /// Characters that cannot begin a text without quotation marks.
-const SPECIAL: [char; 14] = ['%', '@', '`', '*', '&', '!', '|', '>', '[', ']', '{', '}', ',', '#'];
+const SPECIAL_CHARACTERS: [char; 14] = ['%', '@', '`', '*', '&', '!', '|', '>', '[', ']', '{', '}', ',', '#'];
 
 /// A value and its key, as far as they are on the same line.
 struct Value<'a> {
@@ -64,7 +64,7 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
         return Some(Reason::Anchor(name));
     }
 
-    let is_special = SPECIAL.contains(&first) || text.starts_with("- ") || text.starts_with("? ");
+    let is_special = SPECIAL_CHARACTERS.contains(&first) || text.starts_with("- ") || text.starts_with("? ");
     // A list or a mapping that ends together with the text is probably intentional.
     let is_collection = ['[', '{'].contains(&first) && text.ends_with([']', '}']);
     let reason = if is_special && !is_collection {

@@ -19,10 +19,10 @@ pub(super) fn crons(instance: &Node) -> Read<Vec<CronSpec>> {
     // A generated name must differ from all names that the user chose.
     let mut used_names: BTreeSet<String> =
         items(instance, "crons").filter_map(|cron| cron.get("name")?.text().map(str::to_owned)).collect();
-    items(instance, "crons").map(|node| cron(node, &mut used_names)).collect()
+    items(instance, "crons").map(|node| read_cron(node, &mut used_names)).collect()
 }
 
-fn cron(node: &Node, used_names: &mut BTreeSet<String>) -> Read<CronSpec> {
+fn read_cron(node: &Node, used_names: &mut BTreeSet<String>) -> Read<CronSpec> {
     let command = node.get("command");
     let target = match command {
         Some(command) => command,
@@ -50,7 +50,7 @@ fn cron(node: &Node, used_names: &mut BTreeSet<String>) -> Read<CronSpec> {
         },
         timeout: span(node, "timeout", default::CRON_TIMEOUT)?,
         overlap: keyword(node, "overlap", Overlap::Forbid, overlap)?,
-        missed: keyword(node, "missed", MissedPolicy::Skip, missed)?,
+        missed: keyword(node, "missed", MissedPolicy::Skip, parse_missed_policy)?,
         retries: integer(node, "retries", default::CRON_RETRIES)?,
     })
 }
@@ -95,7 +95,7 @@ fn overlap(word: &str) -> Option<Overlap> {
     }
 }
 
-fn missed(word: &str) -> Option<MissedPolicy> {
+fn parse_missed_policy(word: &str) -> Option<MissedPolicy> {
     match word {
         "skip" => Some(MissedPolicy::Skip),
         "once" => Some(MissedPolicy::Once),

@@ -8,11 +8,11 @@ use crate::launch::quoted;
 
 /// A Python program that downloads the URL in its argument to standard output. A node that can fetch toolchains has
 /// Python, but may lack `curl`.
-const FETCH: &str = "import shutil, sys, urllib.request as web; sys.tracebacklimit = 0; \
+const FETCH_SCRIPT: &str = "import shutil, sys, urllib.request as web; sys.tracebacklimit = 0; \
      shutil.copyfileobj(web.urlopen(web.Request(sys.argv[1], headers={\"User-Agent\": \
      \"paasmaker\"}), timeout=60), sys.stdout.buffer)";
 /// The file that holds a download until its checksum has been verified.
-const PARTIAL: &str = ".pm-download";
+const PARTIAL_DOWNLOAD_FILE: &str = ".pm-download";
 
 /// The script that creates the application's `downloads` and `files`; none if it has neither.
 pub(super) fn script(application: &Node) -> Read<Option<ShellScript>> {
@@ -35,16 +35,16 @@ fn download(node: &Node) -> Read<String> {
 
     let path = quoted(&format!("./{to}"));
     let install = if to.ends_with('/') {
-        format!("mkdir -p {path}\ntar -xf {PARTIAL} --no-same-owner -C {path}")
+        format!("mkdir -p {path}\ntar -xf {PARTIAL_DOWNLOAD_FILE} --no-same-owner -C {path}")
     } else {
-        format!("install -D {PARTIAL} {path}")
+        format!("install -D {PARTIAL_DOWNLOAD_FILE} {path}")
     };
     let commands = format!(
-        "python3 -c {} {url} > {PARTIAL}\n\
-         sha256sum --status -c <<< '{checksum}  {PARTIAL}' || {{ echo {url} does not have the checksum in the \
+        "python3 -c {} {url} > {PARTIAL_DOWNLOAD_FILE}\n\
+         sha256sum --status -c <<< '{checksum}  {PARTIAL_DOWNLOAD_FILE}' || {{ echo {url} does not have the checksum in the \
          manifest >&2; exit 1; }}\n\
-         {install}\nrm {PARTIAL}",
-        quoted(FETCH)
+         {install}\nrm {PARTIAL_DOWNLOAD_FILE}",
+        quoted(FETCH_SCRIPT)
     );
 
     Ok(match node.get("architecture") {

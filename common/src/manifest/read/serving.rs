@@ -12,7 +12,7 @@ use crate::time::Span;
 const CPU_PERCENT: u32 = 70;
 
 /// The default for `cooldown`: longer than the gaps in ordinary traffic.
-const COOLDOWN: Span = Span::seconds(300);
+const DEFAULT_COOLDOWN: Span = Span::seconds(300);
 
 /// The most servers of a type's files: one is fast enough, and a second keeps serving if the first machine fails.
 const FILE_SERVERS_MAX: u32 = 2;
@@ -27,7 +27,7 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
         cpu: amount(node, "cpu", quantity::percent)?.or_else(|| (!has_load).then_some(CPU_PERCENT)),
         url: node.get("url").map(text).transpose()?,
         backlog: integer(node, "backlog", 1)?,
-        cooldown: span(node, "cooldown", COOLDOWN)?,
+        cooldown: span(node, "cooldown", DEFAULT_COOLDOWN)?,
     })
 }
 

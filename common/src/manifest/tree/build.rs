@@ -45,7 +45,7 @@ fn read(text: &str, mut builder: Builder<'_>) -> Option<Rc<Node>> {
 
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
-            Ok((event, span)) => builder.event(event, position_of(&span.start)),
+            Ok((event, span)) => builder.handle_event(event, position_of(&span.start)),
             Err(error) => Err(syntax_error(&error, text)),
         };
         if let Err(fault) = outcome {
@@ -149,7 +149,7 @@ struct Builder<'faults> {
     unused_anchors: BTreeMap<usize, UnusedAnchor>,
     open: Vec<Frame>,
     root: Option<Rc<Node>>,
-    documents: usize,
+    document_count: usize,
     spent: Cost,
     nodes_max: usize,
     bytes_max: usize,
@@ -166,40 +166,40 @@ impl<'faults> Builder<'faults> {
             unused_anchors: BTreeMap::new(),
             open: Vec::new(),
             root: None,
-            documents: 0,
+            document_count: 0,
             allows_merge_tags: false,
             spent: Cost::default(),
         }
     }
 
-    fn event(&mut self, event: Event<'_>, position: Position) -> Result<(), FatalFault> {
+    fn handle_event(&mut self, event: Event<'_>, position: Position) -> Result<(), FatalFault> {
         match event {
-            Event::DocumentStart(..) => self.document(position),
+            Event::DocumentStart(..) => self.start_document(position),
             Event::Scalar(text, style, anchor, tag) => {
-                let (tag, merge_tag) = self.tags(tag.as_deref(), position);
+                let (tag, merge_tag) = self.read_tags(tag.as_deref(), position);
                 if anchor != 0 {
                     self.unused_anchors.insert(anchor, UnusedAnchor { position, path: self.path() });
                 }
 
                 let scalar = Scalar { text: text.into_owned(), plain: tag.is_plain(style) };
                 let cost = Cost { nodes: 1, bytes: scalar.text.len(), height: 0 };
-                self.spend(cost, position)?;
+                self.add_cost(cost, position)?;
                 let content = Content::Scalar(scalar);
                 self.insert_new(Node { position, merge_tag, content, cost }, anchor);
                 Ok(())
             }
             Event::SequenceStart(_, anchor, tag) => {
-                let (_, merge_tag) = self.tags(tag.as_deref(), position);
+                let (_, merge_tag) = self.read_tags(tag.as_deref(), position);
                 self.push(position, anchor, merge_tag, OpenCollection::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, tag) => {
-                let (_, merge_tag) = self.tags(tag.as_deref(), position);
+                let (_, merge_tag) = self.read_tags(tag.as_deref(), position);
                 let collection =
                     OpenCollection::Map { entries: Vec::new(), lines: BTreeMap::new(), key: None, merges: Vec::new() };
                 self.push(position, anchor, merge_tag, collection)
             }
             Event::SequenceEnd | Event::MappingEnd => self.pop(),
-            Event::Alias(anchor) => self.alias(anchor, position),
+            Event::Alias(anchor) => self.resolve_alias(anchor, position),
             // The wildcard is for disabled events, and for events that later releases of the parser may add.
             Event::StreamStart | Event::StreamEnd | Event::DocumentEnd | _ => Ok(()),
         }
@@ -215,7 +215,7 @@ impl<'faults> Builder<'faults> {
     }
 
     /// Reads a tag, and reports an unknown one.
-    fn tags(&mut self, tag: Option<&Tag>, position: Position) -> (CoreTag, Option<MergeTag>) {
+    fn read_tags(&mut self, tag: Option<&Tag>, position: Position) -> (CoreTag, Option<MergeTag>) {
         let merge_tag = tag.and_then(MergeTag::read);
         if merge_tag.is_some() && self.allows_merge_tags {
             return (CoreTag::None, merge_tag);
@@ -229,9 +229,9 @@ impl<'faults> Builder<'faults> {
         (core_tag, None)
     }
 
-    fn document(&mut self, position: Position) -> Result<(), FatalFault> {
-        self.documents = self.documents.saturating_add(1);
-        if self.documents > 1 {
+    fn start_document(&mut self, position: Position) -> Result<(), FatalFault> {
+        self.document_count = self.document_count.saturating_add(1);
+        if self.document_count > 1 {
             return Err(FatalFault {
                 position,
                 message: "a second document begins here, but only one is allowed; remove `---` and the other document"
@@ -242,7 +242,7 @@ impl<'faults> Builder<'faults> {
     }
 
     /// Adds to the total cost, and fails if that exceeds a limit.
-    fn spend(&mut self, cost: Cost, position: Position) -> Result<(), FatalFault> {
+    fn add_cost(&mut self, cost: Cost, position: Position) -> Result<(), FatalFault> {
         self.spent = self.spent.with_sibling(cost);
         let stop = |message| Err(FatalFault { position, message });
 
@@ -270,7 +270,7 @@ impl<'faults> Builder<'faults> {
         collection: OpenCollection,
     ) -> Result<(), FatalFault> {
         let cost = Cost { nodes: 1, bytes: 0, height: 1 };
-        self.spend(cost, position)?;
+        self.add_cost(cost, position)?;
         self.open.push(Frame { position, anchor, merge_tag, cost, collection });
         Ok(())
     }
@@ -319,7 +319,7 @@ impl<'faults> Builder<'faults> {
                 if let Slot::Vacant(slot) = lines.entry(entry.key.clone()) {
                     slot.insert(entry.position.line);
                     let entry_cost = Cost { nodes: 1, bytes: entry.key.len(), height: 0 }.with_child(entry.value.cost);
-                    self.spend(entry_cost, position)?;
+                    self.add_cost(entry_cost, position)?;
                     cost = cost.with_sibling(entry_cost);
                     entries.push(Entry {
                         key: entry.key.clone(),
@@ -333,13 +333,13 @@ impl<'faults> Builder<'faults> {
         Ok(cost)
     }
 
-    fn alias(&mut self, anchor: usize, position: Position) -> Result<(), FatalFault> {
+    fn resolve_alias(&mut self, anchor: usize, position: Position) -> Result<(), FatalFault> {
         let Some(node) = self.anchors.get(&anchor).map(Rc::clone) else {
             return Err(FatalFault { position, message: "an alias refers to a value that contains it".to_owned() });
         };
 
         self.unused_anchors.remove(&anchor);
-        self.spend(node.cost, position)?;
+        self.add_cost(node.cost, position)?;
         self.insert_node(node);
         Ok(())
     }

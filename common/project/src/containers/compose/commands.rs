@@ -13,11 +13,11 @@ use crate::DetectionError;
 use crate::plan::draft::{Draft, Keys};
 
 /// The characters around a reference while a command is split. Unicode leaves them to private use.
-const OPENING: char = '\u{e000}';
-const CLOSING: char = '\u{e001}';
+const OPENING_MARK: char = '\u{e000}';
+const CLOSING_MARK: char = '\u{e001}';
 
-/// Follows [`OPENING`] for a reference outside of quotation marks.
-const UNQUOTED: char = '@';
+/// Follows [`OPENING_MARK`] for a reference outside of quotation marks.
+const UNQUOTED_MARK: char = '@';
 
 /// The default of `start_timeout` for images, and its limit, in seconds.
 const START_SECONDS: std::ops::RangeInclusive<u64> = 180..=3600;
@@ -111,11 +111,11 @@ impl Translation<'_> {
         let mut references = Vec::new();
         for part in parts(template) {
             match part {
-                Part::Text(literal) => text.extend(literal.split([OPENING, CLOSING])),
+                Part::Text(literal) => text.extend(literal.split([OPENING_MARK, CLOSING_MARK])),
                 Part::Reference { name, modifier } => {
                     let reference = format!("${{{name}{modifier}}}");
                     if self.stays_reference(&reference) {
-                        text.push_str(&format!("{OPENING}{}{CLOSING}", references.len()));
+                        text.push_str(&format!("{OPENING_MARK}{}{CLOSING_MARK}", references.len()));
                         references.push(self.scope.defer(&reference));
                     } else {
                         text.push_str(&self.literal(&reference, cause)?);
@@ -131,9 +131,9 @@ impl Translation<'_> {
         }
 
         let restore = |word: String| {
-            let pieces = word.split(OPENING).map(|piece| match piece.split_once(CLOSING) {
+            let pieces = word.split(OPENING_MARK).map(|piece| match piece.split_once(CLOSING_MARK) {
                 Some((marked, rest)) => {
-                    let number = marked.trim_start_matches(UNQUOTED);
+                    let number = marked.trim_start_matches(UNQUOTED_MARK);
                     let reference = number
                         .parse()
                         .ok()
@@ -211,7 +211,7 @@ fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
                 words.extend(word.filter(|word| !is_descriptor(word)));
                 return Some((words, Some(character)));
             }
-            (OPENING, None) => word.get_or_insert_default().extend([OPENING, UNQUOTED]),
+            (OPENING_MARK, None) => word.get_or_insert_default().extend([OPENING_MARK, UNQUOTED_MARK]),
             (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
             (_, None) => {
                 word.get_or_insert_default().push(character);

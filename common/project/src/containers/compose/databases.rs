@@ -24,7 +24,7 @@ struct Product {
     /// The prefixes of its variables, and the endings of the variables with the user, the password and the database.
     prefixes: &'static [&'static str],
     endings: [&'static str; 3],
-    /// The directory of its data; none if a managed server does not back it up.
+    /// The directory of the database's data; none if a managed server does not back it up.
     data: Option<&'static str>,
 }
 
@@ -62,7 +62,7 @@ const PLAIN_KEYS: &str =
     "container_name environment expose healthcheck image labels logging networks ports restart volumes";
 
 /// The keys of a service's credentials, in the order of [`Product::endings`].
-const CREDENTIALS: [&str; 3] = ["username", "password", "database"];
+const CREDENTIAL_KEYS: [&str; 3] = ["username", "password", "database"];
 
 /// A server, with the templates of its user, password and database.
 struct Server<'a> {
@@ -313,7 +313,7 @@ impl Server<'_> {
         {
             // The server's name and its usual port lead to a managed server too.
             values.remove(host);
-            replaced.extend([user, password, database].into_iter().zip(CREDENTIALS.map(|key| self.reference(key))));
+            replaced.extend([user, password, database].into_iter().zip(CREDENTIAL_KEYS.map(|key| self.reference(key))));
         }
 
         values.retain(|name, _| !replaced.contains_key(name));
@@ -337,7 +337,7 @@ impl Server<'_> {
             return None;
         }
 
-        let [user, password, database] = CREDENTIALS.map(|key| self.reference(key));
+        let [user, password, database] = CREDENTIAL_KEYS.map(|key| self.reference(key));
         let [host, port] = ["hostname", "port"].map(|key| self.reference(key));
         Some(format!("{scheme}://{user}:{password}@{host}:{port}/{database}{options}"))
     }

@@ -24,7 +24,7 @@ pub(super) struct Document {
     roots: Vec<Layer>,
     /// The parsed files, by their paths.
     files: BTreeMap<String, Rc<Node>>,
-    reads: usize,
+    read_count: usize,
 }
 
 impl Document {
@@ -50,8 +50,8 @@ impl Document {
     /// Adds the files of one project. Later files change the services of earlier files.
     fn add(&mut self, project: &Project, source: &Source<'_>, scope: &mut Scope) -> Result<(), DetectionError> {
         for path in &project.paths {
-            self.reads = self.reads.saturating_add(1);
-            if self.reads > READS_MAX {
+            self.read_count = self.read_count.saturating_add(1);
+            if self.read_count > READS_MAX {
                 return Err(DetectionError(format!(
                     "{}: more than {READS_MAX} files are included: check whether they include each other",
                     project.cause
@@ -64,7 +64,7 @@ impl Document {
                 directory: project.directory.clone(),
             };
             for node in root.node.one_or_more("include") {
-                let included = Project::included(node, &root, source, scope)?;
+                let included = Project::read_include(node, &root, source, scope)?;
                 self.add(&included, source, scope)?;
             }
 
@@ -83,7 +83,7 @@ impl Document {
                     continue;
                 }
 
-                let layers = self.layers(own_layer, source, scope)?;
+                let layers = self.resolve_layers(own_layer, source, scope)?;
                 if let Some(service) = self.services.iter_mut().find(|service| service.name == entry.key) {
                     service.add_layers(layers);
                 } else {
@@ -102,7 +102,7 @@ impl Document {
     }
 
     /// The definitions that a service extends, followed by its own.
-    fn layers(&mut self, own_layer: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, DetectionError> {
+    fn resolve_layers(&mut self, own_layer: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, DetectionError> {
         let mut layers = Vec::new();
         let mut layer = own_layer;
         while let Some(extends) = layer.node.get("extends") {
@@ -157,7 +157,7 @@ struct Project {
 
 impl Project {
     /// Reads an entry of `include`, and adds its variables to `scope`.
-    fn included(node: &Node, root: &Layer, source: &Source<'_>, scope: &mut Scope) -> Result<Self, DetectionError> {
+    fn read_include(node: &Node, root: &Layer, source: &Source<'_>, scope: &mut Scope) -> Result<Self, DetectionError> {
         let cause = root.place(node);
         let paths_of = |key: &str| -> Result<Vec<String>, DetectionError> {
             let short_form = if key == "path" { node.text() } else { None };

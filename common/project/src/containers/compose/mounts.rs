@@ -18,10 +18,10 @@ use crate::plan::draft::{Draft, Keys};
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
 /// Devices that every sandbox has.
-const DEVICES: [&str; 5] = ["/dev/null", "/dev/random", "/dev/shm", "/dev/urandom", "/dev/zero"];
+const SANDBOX_DEVICES: [&str; 5] = ["/dev/null", "/dev/random", "/dev/shm", "/dev/urandom", "/dev/zero"];
 
 /// Directories of the machine's system, with which a container would watch or control it.
-const SYSTEM: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules"];
+const SYSTEM_DIRECTORIES: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules"];
 
 /// The mounts of a service, by their paths in the image.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ impl Translation<'_> {
                 mounts.ephemeral.push(target);
             } else if TIME_ZONE.contains(&&*entry.source) || TIME_ZONE.contains(&&*target) {
                 draft.notice(format!("{cause}: the time zone of the machine is not passed on: set the variable TZ"));
-            } else if !DEVICES.contains(&&*entry.source) || !target.starts_with("/dev/") {
+            } else if !SANDBOX_DEVICES.contains(&&*entry.source) || !target.starts_with("/dev/") {
                 check_source(&entry).map_err(refused)?;
                 let is_mounted = self.add_mount(&target, &entry, &mut mounts, draft).map_err(refused)?;
                 if entry.is_read_only && is_mounted {
@@ -259,7 +259,7 @@ pub(super) fn inline_template(definition: &Node) -> Option<String> {
 fn check_source(MountEntry { source, node, .. }: &MountEntry<'_>) -> Result<(), String> {
     if source.ends_with("docker.sock") || source.ends_with("podman.sock") {
         Err("needs the Docker socket, but no Docker runs here: remove the line or the service".to_owned())
-    } else if source == "/" || SYSTEM.iter().any(|system| Path::new(source).starts_with(system)) {
+    } else if source == "/" || SYSTEM_DIRECTORIES.iter().any(|system| Path::new(source).starts_with(system)) {
         Err(format!("needs {source} of the machine, which applications cannot see"))
     } else if node.get("volume").is_some_and(|volume| volume.get("subpath").is_some()) {
         Err("mounts a part of a volume: give that part a volume of its own".to_owned())

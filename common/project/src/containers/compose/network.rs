@@ -1,4 +1,4 @@
-//! The place of a service among the others: its names, its port, its order and its lifetime.
+//! How a service relates to other services: its names, port, start order and lifetime.
 
 use common::id::ServiceName;
 use serde_json::json;
@@ -9,7 +9,7 @@ use crate::DetectionError;
 use crate::plan::draft::{Draft, Keys, Process, label};
 
 /// The condition of `depends_on` that waits for a health check.
-const HEALTHY: &str = "service_healthy";
+const HEALTHY_CONDITION: &str = "service_healthy";
 
 /// The time for which a worker runs before those that depend on it start. Docker does not wait, but a crash must show.
 const DEPENDENCY_WAIT: &str = "2s";
@@ -59,7 +59,7 @@ impl Translation<'_> {
                 process.keys.insert("public", false.into());
             }
 
-            if process.is_worker && !self.shares_variables && awaited_conditions.contains(&HEALTHY) {
+            if process.is_worker && !self.shares_variables && awaited_conditions.contains(&HEALTHY_CONDITION) {
                 keys.insert("ready", "healthy".into());
             } else if process.is_worker && !awaited_conditions.is_empty() {
                 keys.insert("standalone_wait", DEPENDENCY_WAIT.into());

@@ -14,7 +14,7 @@ use crate::{MARKER_FILES, Source};
 /// Words in the names of services that run once.
 const ONE_OFF: &str = "init migrate migration migrations migrator setup";
 /// Words in the names of services that are not the site, even if they have a port.
-const BACKGROUND: &str = "beat celery cron flower migrate migrations scheduler sidekiq worker";
+const BACKGROUND_WORDS: &str = "beat celery cron flower migrate migrations scheduler sidekiq worker";
 
 /// A compose file, divided by the image of its services.
 pub(crate) struct OwnServices {
@@ -45,7 +45,7 @@ impl SiteRank {
     fn of(service: &Entry) -> Self {
         Self {
             is_not_named_web: service.key != WEB,
-            is_background: has_word(&service.key, BACKGROUND),
+            is_background: has_word(&service.key, BACKGROUND_WORDS),
             has_no_port: !is_public(&service.value),
         }
     }

@@ -20,7 +20,7 @@ const OWN_SECRETS: &str = "admin encryption jwt salt secret session superuser";
 /// Beginnings of the names for the application's own address, unlike `MAIL_` or `COOKIE_`.
 const OWN_PREFIXES: [&str; 6] = ["", "APP_", "BASE_", "PUBLIC_", "SERVER_", "SITE_"];
 /// The endings of an env file and of its samples.
-const ENDINGS: [&str; 5] = ["", ".example", ".sample", ".template", ".dist"];
+const ENV_FILE_ENDINGS: [&str; 5] = ["", ".example", ".sample", ".template", ".dist"];
 
 /// A path that a file names, relative to the project.
 pub(super) fn beside(file: &str, path: &str) -> Option<String> {
@@ -73,7 +73,7 @@ fn env_file(source: &Source<'_>, file: &str, written: &str) -> Option<Values> {
         let covers = |part: &str| part.contains("env") && path.contains(part.trim_matches('/'));
         let is_main = path.rsplit('/').next() == Some(".env");
         let is_private = is_main || ignored.split(['*', '\r', '\n']).any(covers);
-        ENDINGS.iter().skip(is_private.into()).find_map(|ending| (source.read)(&format!("{path}{ending}")))
+        ENV_FILE_ENDINGS.iter().skip(is_private.into()).find_map(|ending| (source.read)(&format!("{path}{ending}")))
     })?;
 
     // Samples have lines that are not valid, so each line is parsed on its own, and invalid lines are skipped.

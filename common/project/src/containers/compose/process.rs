@@ -17,7 +17,7 @@ use crate::containers::docker;
 use crate::plan::draft::{Draft, Keys, Process, Program};
 
 /// Keys that cannot work here, and what they would need.
-const UNSUPPORTED: [(&str, &str); 7] = [
+const UNSUPPORTED_KEYS: [(&str, &str); 7] = [
     ("privileged", "all rights on the machine"),
     ("network_mode", "another network than its own"),
     ("devices", "devices of the machine"),
@@ -28,7 +28,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
 ];
 
 /// Keys that are carried over, or whose effect is automatic.
-const HANDLED: &str = "build command configs container_name depends_on deploy entrypoint env_file environment \
+const HANDLED_KEYS: &str = "build command configs container_name depends_on deploy entrypoint env_file environment \
      exclude_from_hc expose extends healthcheck hostname image init labels links logging mem_limit networks platform \
      ports profiles pull_policy restart scale secrets shm_size stdin_open stop_grace_period stop_signal tmpfs tty user \
      volumes working_dir";
@@ -44,12 +44,12 @@ impl Translation<'_> {
                 None => node.items().is_empty() && node.entries().is_empty(),
             });
 
-            match UNSUPPORTED.iter().find(|(name, _)| name == key) {
+            match UNSUPPORTED_KEYS.iter().find(|(name, _)| name == key) {
                 _ if is_off => {}
                 Some((_, needs)) => {
                     return Err(DetectionError(format!("{cause} is not possible here: it needs {needs}")));
                 }
-                None if key.starts_with("x-") || HANDLED.split_whitespace().any(|handled_key| handled_key == key) => {}
+                None if key.starts_with("x-") || HANDLED_KEYS.split_whitespace().any(|handled_key| handled_key == key) => {}
                 None => draft.notice(format!("{cause} has no effect here")),
             }
         }

@@ -18,7 +18,7 @@ pub(super) struct Site {
     pub(super) service: String,
     /// None to ask its image.
     pub(super) port: Option<u16>,
-    /// None if it has a hostname of its own.
+    /// None if the site has a hostname of its own.
     pub(super) parent: Option<SiteParent>,
 }
 
@@ -45,12 +45,12 @@ impl Layer {
         Self { node: Rc::clone(node), ..self.clone() }
     }
 
-    /// The file and the line of one of its values.
+    /// The file and line of a value in this layer.
     pub(super) fn place(&self, node: &Node) -> String {
         format!("{}:{}", self.file, node.position.line)
     }
 
-    /// One of its paths, relative to the project; none if it leads outside.
+    /// Makes a path in this layer relative to the project; none if the path leads outside.
     pub(super) fn path(&self, path: &str) -> Option<String> {
         if path.starts_with(['/', '~']) {
             return None;
@@ -81,9 +81,9 @@ pub(super) struct Service {
     pub(super) name: String,
     /// The file and the line.
     pub(super) cause: String,
-    /// Its definitions. Later ones win, and lists are joined.
+    /// The service's definitions. Later ones win, and lists are joined.
     pub(super) layers: Vec<Layer>,
-    /// The templates of its variables. `$NAME` is left out if it has no value.
+    /// The templates of the service's variables. `$NAME` is left out if it has no value.
     pub(super) environment: BTreeMap<String, String>,
 }
 
@@ -146,7 +146,7 @@ impl Service {
             .collect()
     }
 
-    /// The names by which other services reach it, its own name first.
+    /// The names by which other services reach the service, its own name first.
     pub(super) fn names(&self, services: &[Self], scope: &Scope) -> Vec<String> {
         let aliases = self
             .layers
@@ -215,7 +215,7 @@ impl Service {
         super::product_of(&self.text(&["image"], scope).unwrap_or_default()).to_owned()
     }
 
-    /// The templates of its commands and its health check.
+    /// The templates of the service's commands and its health check.
     pub(super) fn commands(&self) -> Vec<&str> {
         let paths = [&["command"][..], &["entrypoint"], &["healthcheck", "test"]];
         paths

@@ -10,10 +10,10 @@ use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
 
 /// The choice that makes no service public.
-const NONE: &str = "none";
+const NO_SITE: &str = "none";
 
 /// Images that are in a file for its developers, and show data or mail to whoever reaches them.
-const TOOLS: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin \
+const DEVELOPER_TOOL_IMAGES: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin \
      redis-commander redisinsight";
 
 impl Translation<'_> {
@@ -58,7 +58,7 @@ impl Translation<'_> {
     }
 
     fn requested_sites(&self) -> Result<Vec<Site>, DetectionError> {
-        let requested = self.source.compose.public.iter().filter(|choice| *choice != NONE);
+        let requested = self.source.compose.public.iter().filter(|choice| *choice != NO_SITE);
         let sites = requested.map(|text| {
             let (name, port) =
                 text.split_once(':').map_or((&**text, None), |(name, port)| (name, Some(port.parse().ok())));
@@ -68,7 +68,7 @@ impl Translation<'_> {
                 _ => {
                     let names: Vec<&str> = self.running().map(|service| &*service.name).collect();
                     Err(DetectionError(format!(
-                        "`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}",
+                        "`--public {text}` is not SERVICE, SERVICE:PORT or {NO_SITE}; the services are {}",
                         names.join(", ")
                     )))
                 }
@@ -86,13 +86,13 @@ impl Translation<'_> {
 
             // The first translation had no `--public`, so the file must still offer the service as a site.
             let is_offered =
-                self.running().count() == 1 || self.is_proxied(service) || self.publishes(service, |_| true);
+                self.running().count() == 1 || self.is_proxied(service) || self.publishes_http_port(service, |_| true);
             let is_public = running
                 .is_public
-                .unwrap_or_else(|| self.publishes(service, |port| !port.is_local) || self.is_proxied(service));
+                .unwrap_or_else(|| self.publishes_http_port(service, |port| !port.is_local) || self.is_proxied(service));
             let port = running
                 .port
-                .filter(|port| ports.is_empty() || ports.contains(port) || !self.publishes(service, |_| true));
+                .filter(|port| ports.is_empty() || ports.contains(port) || !self.publishes_http_port(service, |_| true));
             (is_public && (is_offered || !self.shares_variables)).then(|| site(service, port))
         });
 
@@ -107,13 +107,13 @@ impl Translation<'_> {
         let is_application = |service: &&Service| {
             let product = service.product(&self.scope);
             Database::plugin_of(&product).is_none()
-                && TOOLS.split_whitespace().all(|tool| tool != product)
+                && DEVELOPER_TOOL_IMAGES.split_whitespace().all(|tool| tool != product)
                 && self.running().all(|other| other.condition_for(&service.name) != Some(COMPLETED))
         };
 
         let mut services: Vec<&Service> = self.running().filter(is_application).collect();
         if services.is_empty() && self.running().count() == 1 {
-            services.extend(self.running().filter(|service| self.publishes(service, |_| true)));
+            services.extend(self.running().filter(|service| self.publishes_http_port(service, |_| true)));
         }
         services
     }
@@ -125,15 +125,15 @@ impl Translation<'_> {
             |service: &Service| self.running().any(|other| service.condition_for(&other.name).is_some());
         let is_front = |service: &Service| {
             self.is_proxied(service)
-                || self.publishes(service, |port| matches!(port.published, Some(80 | 443)) && !port.is_local)
+                || self.publishes_http_port(service, |port| matches!(port.published, Some(80 | 443)) && !port.is_local)
         };
         let evidence: [&dyn Fn(&Service) -> bool; 4] = [
             &is_front,
-            &|service| self.publishes(service, |port| port.published.is_some() && !port.is_local),
-            &|service| self.publishes(service, |port| port.published.is_some() || has_dependency(service)),
+            &|service| self.publishes_http_port(service, |port| port.published.is_some() && !port.is_local),
+            &|service| self.publishes_http_port(service, |port| port.published.is_some() || has_dependency(service)),
             &|service| {
                 services.len() == 1
-                    && (service.ports("ports", &self.scope).is_empty() || self.publishes(service, |_| true))
+                    && (service.ports("ports", &self.scope).is_empty() || self.publishes_http_port(service, |_| true))
             },
         ];
 
@@ -169,7 +169,7 @@ impl Translation<'_> {
     }
 
     /// True if a service publishes a port for HTTP that meets a condition.
-    fn publishes(&self, service: &Service, condition: impl Fn(&Port) -> bool) -> bool {
+    fn publishes_http_port(&self, service: &Service, condition: impl Fn(&Port) -> bool) -> bool {
         let ports = service.ports("ports", &self.scope);
         ports.iter().any(|port| is_http_port(port.target) && condition(port))
     }

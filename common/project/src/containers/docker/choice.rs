@@ -15,7 +15,7 @@ pub(crate) const PRODUCTION: &str = "prod production";
 pub(crate) const UNRELATED: &str =
     "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
 
-/// True if a text has one of the words in a list, in any letter case.
+/// True if `text` contains any word in `list`, in any letter case.
 pub(crate) fn has_word(text: &str, list: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_alphanumeric())
         .any(|word| list.split(' ').any(|listed_word| listed_word.eq_ignore_ascii_case(word)))
@@ -80,7 +80,7 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, DetectionErr
 }
 
 /// The paths that a Dockerfile copies from its context, up to their first wildcard. The whole context is empty.
-fn copied(source: &Source<'_>, file: &str) -> Vec<String> {
+fn copied_paths(source: &Source<'_>, file: &str) -> Vec<String> {
     let mut copies = read(&(source.read)(file).unwrap_or_default());
     copies.retain(|copy| has_word(&copy.name, "COPY ADD") && !copy.rest.contains("--from"));
     copies
@@ -105,13 +105,13 @@ fn copies_project(source: &Source<'_>, file: &str) -> bool {
     !application_directories(source).iter().any(is_inside)
         && !has_word(file, "caddy nginx postgres proxy traefik")
         && context(source, file) == "."
-        && copied(source, file).iter().any(is_code)
+        && copied_paths(source, file).iter().any(is_code)
 }
 
 /// The directory to build: the project, unless the Dockerfile's own directory has more of the copied files.
 pub(crate) fn context<'a>(source: &Source<'_>, file: &'a str) -> &'a str {
     let (own_directory, _) = file.rsplit_once('/').unwrap_or_default();
-    let paths = copied(source, file);
+    let paths = copied_paths(source, file);
     let count = |base: &str| {
         let exists = |path: &&String| has_prefix(source, &format!("{base}{path}"));
         paths.iter().filter(exists).count()
@@ -129,7 +129,7 @@ pub(super) struct Stage {
     pub(super) name: String,
     /// The line of its `FROM`.
     pub(super) line: usize,
-    /// True if it has a `CMD` or an `ENTRYPOINT` of its own.
+    /// True if the stage has a `CMD` or an `ENTRYPOINT` of its own.
     has_command: bool,
 }
 

@@ -3,9 +3,9 @@
 use common::launch::quoted;
 
 /// Commands that install packages of the system, which builds cannot change.
-const SYSTEM: [&str; 8] = ["apt-get", "apt", "apk", "yum", "dnf", "adduser", "useradd", "addgroup"];
+const SYSTEM_COMMANDS: [&str; 8] = ["apt-get", "apt", "apk", "yum", "dnf", "adduser", "useradd", "addgroup"];
 /// Commands that clean up after an installation, or manage users that do not exist here.
-const AFTER: [&str; 4] = ["rm -rf /var/lib/apt", "chown", "groupadd", "docker-php-ext-install"];
+const AFTER_INSTALL_COMMANDS: [&str; 4] = ["rm -rf /var/lib/apt", "chown", "groupadd", "docker-php-ext-install"];
 
 /// A `RUN` command without the parts that change the system.
 pub(super) struct TranslatedRun {
@@ -23,7 +23,7 @@ pub(super) fn translate_run(command: &str) -> TranslatedRun {
 
     let is_portable = |part: &&str| {
         let first = part.split_whitespace().next().unwrap_or_default();
-        !SYSTEM.contains(&first) && !AFTER.iter().any(|after| part.starts_with(after))
+        !SYSTEM_COMMANDS.contains(&first) && !AFTER_INSTALL_COMMANDS.iter().any(|after| part.starts_with(after))
     };
     let portable: Vec<&str> = parts.iter().copied().filter(is_portable).collect();
     if portable.len() == parts.len() {

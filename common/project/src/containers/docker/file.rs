@@ -13,7 +13,7 @@ pub(super) const COPIED_MAX_BYTES: usize = 1024 * 1024;
 pub(super) struct Instruction {
     /// The name in upper case, such as `RUN` or `ONBUILD RUN`.
     pub(super) name: String,
-    /// Its flags and arguments, on one line.
+    /// The instruction's flags and arguments, on one line.
     pub(super) rest: String,
     /// The line on which it begins.
     pub(super) line: usize,
@@ -28,7 +28,7 @@ pub(super) fn read(text: &str) -> Vec<Instruction> {
 impl From<&dockerfile::Instruction> for Instruction {
     fn from(parsed: &dockerfile::Instruction) -> Self {
         let rest = if parsed.name == "ENV" {
-            // Its value may have spaces without quotes.
+            // The instruction's value may have spaces without quotes.
             parsed.arguments.clone()
         } else {
             let flags = parsed.flags.iter().map(String::as_str);

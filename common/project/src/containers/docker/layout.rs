@@ -78,7 +78,7 @@ impl Layout {
         rewritten + rest
     }
 
-    /// The current working directory, unless it is that of the package.
+    /// The current working directory, unless it is the package's directory.
     pub(super) fn working_dir(&self) -> Option<String> {
         (self.current != self.image_root).then(|| self.rewrite_paths(&self.current))
     }

@@ -16,7 +16,7 @@ use crate::plan::rules::Rule;
 const NPM: &str = "npm";
 const BUN: &str = "bun";
 /// The lock files with their package managers, in the order in which they count.
-const LOCKS: [(&str, &str); 6] = [
+const LOCK_FILES: [(&str, &str); 6] = [
     ("package-lock.json", NPM),
     ("npm-shrinkwrap.json", NPM),
     ("yarn.lock", "yarn"),
@@ -215,15 +215,15 @@ impl PackageManager {
 /// The package manager that a project's files ask for.
 struct ManagerChoice {
     name: &'static str,
-    /// Its lock file.
+    /// The package manager's lock file.
     lock: Option<&'static str>,
-    /// Its version, if the project declares a version.
+    /// The package manager's version, if the project declares a version.
     declared: Option<Declared<'static>>,
 }
 
 fn choose(source: &Source<'_>, package: &Value) -> ManagerChoice {
-    let locks = || LOCKS.into_iter().filter(|(file, _)| source.has(file));
-    let known_manager = |name: &str| Some(LOCKS.iter().find(|(_, manager)| *manager == name)?.1);
+    let locks = || LOCK_FILES.into_iter().filter(|(file, _)| source.has(file));
+    let known_manager = |name: &str| Some(LOCK_FILES.iter().find(|(_, manager)| *manager == name)?.1);
     let named = package_manager(package).and_then(|(name, version)| Some((known_manager(name)?, version)));
     // Lock files of another manager are often left over.
     let lock = locks().find(|(_, name)| named.is_some_and(|(named, _)| named == *name));

@@ -17,7 +17,7 @@ use crate::plan::rules::Rule;
 pub(super) const VERSION: VersionSource =
     VersionSource { plugin: runtime::NODE, files: &[".nvmrc", ".node-version"], numbers: 1 };
 /// The lock files that repeat the `engines` of their packages.
-const LOCKS: [&str; 3] = ["package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml"];
+const LOCK_FILES: [&str; 3] = ["package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml"];
 /// More minor releases than any series has had.
 const MINOR_MAX: u32 = 40;
 
@@ -43,7 +43,7 @@ pub(super) fn toolchain(source: &Source<'_>, draft: &mut Draft, package: &Value)
 
     if let Some(engine) = text_at(package, "/engines/node")
         && source.follows(Rule::EnginesFirst)
-        && declarations.first().is_some_and(|(text, _)| contradicts(text, &engine.0))
+        && declarations.first().is_some_and(|(text, _)| is_older_than_allowed(text, &engine.0))
     {
         let (text, file) = declarations.remove(0);
         draft.notice(format!("{file} names Node.js {text}, which `engines` in {FILE} excludes, so it is left out"));
@@ -56,7 +56,7 @@ pub(super) fn toolchain(source: &Source<'_>, draft: &mut Draft, package: &Value)
 }
 
 /// True if a version is of a series that is older than all series that a range allows.
-fn contradicts(version: &str, allowed: &str) -> bool {
+fn is_older_than_allowed(version: &str, allowed: &str) -> bool {
     let major = |pattern, text| capture(pattern, text)?.parse::<u32>().ok();
     let lowest = major(pattern!(r"^\s*>= *(\d+)[^|]*$"), allowed);
     major(pattern!(r"^v?(\d+)[\d.]*$"), version).zip(lowest).is_some_and(|(major, lowest)| major < lowest)
@@ -75,7 +75,7 @@ fn text_at(package: &Value, pointer: &str) -> Option<Declared<'static>> {
 
 /// The long-term releases that both the project and its packages accept. None if that excludes nothing, or everything.
 fn narrow(source: &Source<'_>, wanted: &str) -> Option<Declared<'static>> {
-    let (text, file) = LOCKS.into_iter().find_map(|file| Some((source.text(file)?, file)))?;
+    let (text, file) = LOCK_FILES.into_iter().find_map(|file| Some((source.text(file)?, file)))?;
     let engines = pattern!(r#"engines"?:\s*\{[^}]*?\bnode"?:\s*['"]?([^'"},\n]*\d[^'"},\n]*)"#).captures_iter(&text);
     let ranges: BTreeSet<&str> = engines.filter_map(|captures| Some(captures.get(1)?.as_str())).collect();
 

@@ -9,7 +9,7 @@ use crate::plan::draft::database::Database;
 /// The file that identifies WordPress.
 pub(super) const SAMPLE: &str = "wp-config-sample.php";
 
-const FILE: &str = "wp-config.php";
+const CONFIG_FILE: &str = "wp-config.php";
 
 /// Without keys in its settings, WordPress generates them and stores them in the database.
 const SETTINGS: &str = concat!(
@@ -21,8 +21,8 @@ const SETTINGS: &str = concat!(
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let is_ignored = source
         .text(".gitignore")
-        .is_some_and(|text| text.lines().any(|line| line.trim().trim_start_matches('/') == FILE));
-    let has_own_settings = source.has(FILE) && !is_ignored;
+        .is_some_and(|text| text.lines().any(|line| line.trim().trim_start_matches('/') == CONFIG_FILE));
+    let has_own_settings = source.has(CONFIG_FILE) && !is_ignored;
     if !source.has(SAMPLE) || has_own_settings {
         return;
     }

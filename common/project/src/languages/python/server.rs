@@ -10,7 +10,7 @@ use crate::plan::draft::IMPORT_CHECK;
 use crate::{Rule, Source};
 
 /// Modules that usually contain the application, the most likely first.
-const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
+const APPLICATION_MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
 /// Scripts that often create the application with the settings for production.
 const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 /// Packages whose applications are not the project's.
@@ -58,7 +58,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
             return Some(WebServer::own(command, file));
         }
 
-        let file = MODULES.iter().find(|file| source.has(file))?;
+        let file = APPLICATION_MODULES.iter().find(|file| source.has(file))?;
         // A script that only runs an imported application would start Flask's server for development, and its debugger.
         let text = source.text(file).unwrap_or_default();
         let call = text
@@ -138,7 +138,7 @@ pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
 
 /// The most likely application, and its file.
 fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
-    let script = MODULES.iter().find(|file| source.has(file));
+    let script = APPLICATION_MODULES.iter().find(|file| source.has(file));
     // A script with one of these signs starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
@@ -146,7 +146,7 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
 
     let accepts_rare_names = source.follows(Rule::OwnStart);
     let rare_module = accepts_rare_names.then_some(&"web.py");
-    let modules = MODULES.iter().chain(&["__init__.py"]).chain(rare_module);
+    let modules = APPLICATION_MODULES.iter().chain(&["__init__.py"]).chain(rare_module);
     let nested = modules.flat_map(|module| {
         source.paths.iter().filter(move |path| {
             let inner = path.strip_prefix("src/").filter(|inner| inner.contains('/')).unwrap_or(path);
@@ -154,7 +154,7 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
         })
     });
 
-    let mut files = MODULES.to_vec();
+    let mut files = APPLICATION_MODULES.to_vec();
     let mut packages = None;
     if source.follows(Rule::Frameworks) {
         files.extend(SCRIPTS);

@@ -12,7 +12,7 @@ use crate::platforms::apt;
 use crate::{Rule, Source};
 
 /// The minor version of the Python 3 that the first column below is for.
-const OLDEST: u32 = 9;
+const OLDEST_MINOR_VERSION: u32 = 9;
 /// Packages that are tied to Python's version, and their first releases for Python 3.10, 3.11, 3.12, 3.13 and 3.14.
 #[rustfmt::skip]
 const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
@@ -45,7 +45,7 @@ struct DependencyLimit {
     below: &'static str,
 }
 
-const LIMITS: [DependencyLimit; 5] = [
+const DEPENDENCY_LIMITS: [DependencyLimit; 5] = [
     DependencyLimit { package: "flask", fixed_in: [2, 3], dependency: "werkzeug", below: "2.3" },
     DependencyLimit { package: "flask", fixed_in: [3, 0], dependency: "werkzeug", below: "3" },
     DependencyLimit { package: "flask-sqlalchemy", fixed_in: [3, 0], dependency: "sqlalchemy", below: "2" },
@@ -58,7 +58,7 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
     let packages = Dependencies::python(source);
     let text = included(source, file).into_iter().filter_map(|file| source.text(&file)).collect::<Vec<_>>().join("\n");
 
-    let mut limits: Vec<_> = LIMITS
+    let mut limits: Vec<_> = DEPENDENCY_LIMITS
         .iter()
         .filter(|DependencyLimit { package: name, fixed_in, dependency, .. }| {
             // The last release of passlib is from 2020.
@@ -91,7 +91,7 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
         let package = packages.get(name).filter(|package| !package.version.is_empty())?;
         let version = [package.version.as_slice(), &[0; 2]].concat();
-        let (minor, _) = (OLDEST..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
+        let (minor, _) = (OLDEST_MINOR_VERSION..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
         Some((minor, &package.file))
     });
     let Some((limit, file)) = limits.min() else {
@@ -115,7 +115,7 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
         rest.split('.').next()?.parse::<u32>().ok()
     });
     // The newest version that fits, or else the nearest.
-    let best = minors.filter(|minor| *minor >= OLDEST).min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
+    let best = minors.filter(|minor| *minor >= OLDEST_MINOR_VERSION).min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
     let is_open = |language: &Language| language.version == runtime::LATEST;
     if let Some(minor) = best
         && draft.language.as_ref().is_some_and(is_open)

@@ -15,7 +15,7 @@ const OTHER_LANGUAGES: [&str; 8] = ["python", "node", "ruby", "go", "java", "rus
 pub struct Toolchains<'a> {
     /// The tools of its current release.
     pub current: &'a [ToolView],
-    /// The versions that a build can fetch, by the names of those tools for which they are known.
+    /// The versions that a build can fetch, by tool name. Tools whose versions are unknown are left out.
     pub available: &'a [(String, Vec<Vec<u32>>)],
     /// The present time, if the nodes' languages are preferred while they are supported.
     pub prefers_installed_at: Option<Timestamp>,
@@ -48,7 +48,7 @@ pub(crate) fn add(
             && !used.is_installed
             && (used.wanted == wanted || tool.allows(&wanted, &range::numbers(&used.version)))
     });
-    let is_suitable = |now| installed(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now));
+    let is_suitable = |now| newest_installed_version(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now));
     if current.is_none() && toolchains.prefers_installed_at.is_some_and(is_suitable) {
         return false;
     }
@@ -76,7 +76,7 @@ pub(crate) fn add_other_languages(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// The newest version on the nodes that a request allows.
-fn installed(source: &Source<'_>, tool: &Tool, wanted: &str) -> Option<Vec<u32>> {
+fn newest_installed_version(source: &Source<'_>, tool: &Tool, wanted: &str) -> Option<Vec<u32>> {
     source
         .runtimes
         .iter()

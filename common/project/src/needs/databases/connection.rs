@@ -21,14 +21,14 @@ pub(super) fn complete(survey: &Survey<'_>, product: &Product, env: &mut BTreeMa
     };
 
     for (name, part) in names.into_iter().zip(["{username}", "{password}", "{database}"]) {
-        if lacks(env, part) {
+        if lacks_credential(env, part) {
             env.insert(name.to_owned(), part.to_owned());
         }
     }
 }
 
 /// True if these templates lead to a host, but not with this part of the credentials.
-fn lacks(env: &BTreeMap<String, String>, part: &str) -> bool {
+fn lacks_credential(env: &BTreeMap<String, String>, part: &str) -> bool {
     let has = |part: &str| env.values().any(|template| template.contains(part));
     has("{hostname}") && !has("{url}") && !has(part)
 }
@@ -57,7 +57,7 @@ pub(super) fn gap(
         && ![REDIS, MONGODB].contains(&product.plugin)
     {
         Some(format!("{name} chooses SQLite"))
-    } else if lacks(env, "{password}") && survey.uses("Rails").is_none() {
+    } else if lacks_credential(env, "{password}") && survey.uses("Rails").is_none() {
         Some("no variable is known to take its password".to_owned())
     } else {
         None

@@ -27,7 +27,7 @@ pub(crate) const PARTS: [(&str, &str); 10] = [
 /// A database.
 #[derive(Clone, Debug)]
 pub(crate) struct Database {
-    /// Its name in the project's file, which is also its host there.
+    /// The database's name in the project's file, which is also its host there.
     pub(crate) name: String,
     pub(crate) plugin: &'static str,
     /// Variables made from its credentials.

@@ -7,7 +7,7 @@ use common::toolchain::Tool;
 use serde_json::Value;
 
 use super::member::OWN_PROGRAMS;
-use super::{APP, BUILT_SERVER, Command, Draft, GUESS, IMPORT_CHECK, Process, Program};
+use super::{APP_PLACEHOLDER, BUILT_SERVER, Command, Draft, GUESS_SUFFIX, IMPORT_CHECK, Process, Program};
 use crate::pattern::pattern;
 
 impl Draft {
@@ -71,7 +71,7 @@ impl Draft {
 }
 
 impl Command {
-    /// Its line in the plan. `when` follows the command itself.
+    /// The command's line in the plan. `when` follows the command itself.
     fn describe(&self, when: &str) -> String {
         // The cache around a command that installs packages, and the preparation of its environment.
         let wrapper = pattern!(r"(?s)^cached .*? -- (?:bash -c '(.*)'|(.*))$");
@@ -121,7 +121,7 @@ pub(crate) fn is_guess(place: &str) -> bool {
 
 /// The line for a kept path.
 fn describe_kept(path: &KeptPath, place: &str) -> String {
-    let ending = if is_guess(place) { GUESS } else { "" };
+    let ending = if is_guess(place) { GUESS_SUFFIX } else { "" };
     format!("the application stores data in `{path}`{ending}")
 }
 
@@ -131,7 +131,7 @@ fn with_name(notice: &str, name: &str) -> String {
     notice
         .split_inclusive(is_separator)
         .map(|part| match part.trim_end_matches(is_separator) {
-            APP => part.replacen(APP, name, 1),
+            APP_PLACEHOLDER => part.replacen(APP_PLACEHOLDER, name, 1),
             _ => part.to_owned(),
         })
         .collect()

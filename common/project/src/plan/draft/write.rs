@@ -10,14 +10,14 @@ use super::database::Database;
 use super::{Command, Cron, Draft, Language, Process, Program, StopSettings};
 
 /// The beginning of the line with the kept paths.
-const KEEP: &str = "  keep: [";
+const KEEP_LINE_PREFIX: &str = "  keep: [";
 
 /// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
 pub fn without_suggestions(manifest: &str) -> String {
     manifest
         .split_inclusive('\n')
         .take_while(|line| !line.starts_with(SERVICES_KEY))
-        .filter(|line| !line.starts_with(KEEP))
+        .filter(|line| !line.starts_with(KEEP_LINE_PREFIX))
         .collect()
 }
 
@@ -28,24 +28,24 @@ pub(crate) fn manifest(draft: &Draft) -> String {
          application:\n"
             .to_owned();
     // Writing to a string cannot fail.
-    application(&mut text, draft)
-        .and_then(|()| instances(&mut text, draft))
-        .and_then(|()| services(&mut text, draft))
+    write_application(&mut text, draft)
+        .and_then(|()| write_instances(&mut text, draft))
+        .and_then(|()| write_services(&mut text, draft))
         .unwrap_or_default();
     text
 }
 
-fn application(text: &mut String, draft: &Draft) -> fmt::Result {
+fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
     writeln!(text, "  name: {}", quoted(&draft.name))?;
     if let Some(home) = &draft.home {
         writeln!(text, "  home: {}", quoted(home))?;
     }
     if let Some((_, reason)) = draft.keep.first() {
         let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string())).collect::<Vec<String>>().join(", ");
-        writeln!(text, "{KEEP}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
+        writeln!(text, "{KEEP_LINE_PREFIX}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
     }
 
-    variables(text, "  ", &draft.env)?;
+    write_variables(text, "  ", &draft.env)?;
     if !draft.secrets.is_empty() {
         writeln!(text, "  secrets:   # generated, unless they are set")?;
     }
@@ -77,16 +77,16 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
             writeln!(text, "    runtime: {{plugin: {plugin}, version: {version}}}   # {reason}")?;
         }
         writeln!(text, "    commands:")?;
-        script(text, "      ", "paasmaker.prepare.shell", &draft.prepare)?;
+        write_script(text, "      ", "paasmaker.prepare.shell", &draft.prepare)?;
     }
     if !draft.release_commands.is_empty() {
         writeln!(text, "  release:\n    commands:")?;
-        commands(text, "      ", &draft.release_commands)?;
+        write_commands(text, "      ", &draft.release_commands)?;
     }
     Ok(())
 }
 
-fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
+fn write_instances(text: &mut String, draft: &Draft) -> fmt::Result {
     writeln!(text, "instances:")?;
     for process in &draft.processes {
         let Process { name, reason, .. } = process;
@@ -101,14 +101,14 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
             writeln!(text, "    {key}: {value}")?;
         }
 
-        variables(text, "    ", &process.env)?;
+        write_variables(text, "    ", &process.env)?;
         if !process.startup.is_empty() {
             writeln!(text, "    startup:")?;
-            script(text, "      ", "paasmaker.startup.shell", &process.startup)?;
+            write_script(text, "      ", "paasmaker.startup.shell", &process.startup)?;
         }
 
         let language = process.language.as_ref().or(draft.language.as_ref());
-        runs(text, process, language)?;
+        write_runtime(text, process, language)?;
         if let Some(StopSettings { signal, grace_seconds }) = &process.stop {
             writeln!(text, "    stop: {{signal: {signal}, grace: {grace_seconds}s}}")?;
         }
@@ -124,7 +124,7 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
     Ok(())
 }
 
-fn services(text: &mut String, draft: &Draft) -> fmt::Result {
+fn write_services(text: &mut String, draft: &Draft) -> fmt::Result {
     if !draft.databases.is_empty() {
         writeln!(text, "{SERVICES_KEY}:   # their variables replace those with the same names above")?;
     }
@@ -133,12 +133,12 @@ fn services(text: &mut String, draft: &Draft) -> fmt::Result {
         if let Some(version) = version {
             writeln!(text, "    version: {version}")?;
         }
-        variables(text, "    ", env)?;
+        write_variables(text, "    ", env)?;
     }
     Ok(())
 }
 
-fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fmt::Result {
+fn write_runtime(text: &mut String, process: &Process, language: Option<&Language>) -> fmt::Result {
     let program = &process.program;
     let (extra_runtime, parameter, value) = match program {
         Program::Files(root) => (Some((runtime::STATIC, "1")), "document_root", root.clone()),
@@ -176,7 +176,7 @@ fn image_parameter(text: &mut String, key: &str, value: &serde_json::Value) -> f
     entries.iter().try_for_each(|(name, value)| writeln!(text, "          {}: {value}", quoted_name(name)))
 }
 
-fn variables(text: &mut String, indent: &str, env: &BTreeMap<String, String>) -> fmt::Result {
+fn write_variables(text: &mut String, indent: &str, env: &BTreeMap<String, String>) -> fmt::Result {
     if !env.is_empty() {
         writeln!(text, "{indent}env:")?;
     }
@@ -186,12 +186,12 @@ fn variables(text: &mut String, indent: &str, env: &BTreeMap<String, String>) ->
     Ok(())
 }
 
-fn script(text: &mut String, indent: &str, plugin: &str, steps: &[Command]) -> fmt::Result {
+fn write_script(text: &mut String, indent: &str, plugin: &str, steps: &[Command]) -> fmt::Result {
     writeln!(text, "{indent}- plugin: {plugin}\n{indent}  parameters:\n{indent}    commands:")?;
-    commands(text, &format!("{indent}      "), steps)
+    write_commands(text, &format!("{indent}      "), steps)
 }
 
-fn commands(text: &mut String, indent: &str, steps: &[Command]) -> fmt::Result {
+fn write_commands(text: &mut String, indent: &str, steps: &[Command]) -> fmt::Result {
     for command in steps {
         writeln!(text, "{indent}- {}   # {}", quoted(&command.located()), command.reason)?;
     }

@@ -8,7 +8,7 @@ use crate::platforms::document::Declaration;
 
 pub(super) const FILE: &str = "nixpacks.toml";
 /// The item of a list that stands for what Nixpacks would have put there.
-const DEFAULTS: &str = "...";
+const DEFAULTS_PLACEHOLDER: &str = "...";
 
 /// Adds whatever the file of a platform has not declared.
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
@@ -16,7 +16,7 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         draft.env.entry(variable.key.clone()).or_insert_with(|| value.to_owned());
     }
 
-    let items = |path| root.texts(path).filter(|(_, item)| *item != DEFAULTS);
+    let items = |path| root.texts(path).filter(|(_, item)| *item != DEFAULTS_PLACEHOLDER);
     for (item, name) in items("phases.*.aptPkgs") {
         apt::add(name, &item.place, source, draft);
     }
@@ -26,7 +26,7 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     if platform_build.is_empty() {
         steps.extend(root.texts("phases.build.cmds"));
         if root.get("phases.build.cmds").is_none() && !steps.is_empty() {
-            steps.push((root, DEFAULTS));
+            steps.push((root, DEFAULTS_PLACEHOLDER));
         }
     }
 
@@ -34,7 +34,7 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     let package = Declaration::open(source, "package.json");
     let has_script = package.is_ok_and(|package| package.get("scripts.build").is_some());
     for (item, command) in steps {
-        if command != DEFAULTS {
+        if command != DEFAULTS_PLACEHOLDER {
             add_build(source, command, &item.place, draft);
         } else if has_script {
             let build = Command::new("npm run build", "package.json");

@@ -76,7 +76,7 @@ pub(super) fn allow_list(service: &Declaration) -> Option<&Declaration> {
 }
 
 /// Carries a restriction of access over to a type. `review` refuses a list that is not carried over.
-fn restrict(service: &Declaration, name: &str, draft: &mut Draft) {
+fn restrict_access(service: &Declaration, name: &str, draft: &mut Draft) {
     draft.restrictions.entry(label(name)).or_default();
 
     let mut restriction = ("public", json!(false));
@@ -122,7 +122,7 @@ impl Blueprint<'_> {
         let is_known_kind = matches!(kind, "web" | "pserv" | "worker" | "cron");
         let fault = format!("{reason}: `type` must be web, pserv, worker, cron or keyvalue");
         match (is_known_kind, self.source.follows(Rule::WholeDeclarations)) {
-            (true, true) => restrict(service, name, draft),
+            (true, true) => restrict_access(service, name, draft),
             (true, false) => {}
             (false, true) => draft.refuse(format!("{fault}, in lower case: correct `{kind:.80}`")),
             (false, false) => draft.warn(format!("{fault}, so `{kind:.80}` counts as a worker")),

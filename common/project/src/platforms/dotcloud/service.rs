@@ -46,9 +46,9 @@ pub(super) struct Service {
     pub(super) kind: ServiceKind,
     /// True for a type without its own web server.
     pub(super) is_worker: bool,
-    /// Its part of the source, as `code` or `code/…`.
+    /// The service's part of the source, as `code` or `code/…`.
     pub(super) directory: String,
-    /// Its part of the source, as a prefix of paths: empty, or `…/`.
+    /// The service's part of the source, as a prefix of paths: empty, or `…/`.
     pub(super) base: String,
     /// The file and the line.
     pub(super) reason: String,
@@ -78,7 +78,7 @@ impl Service {
         let line = entry.position.line;
         check(name, node, line)?;
 
-        let base = base(name, node).map_err(|reason| (line, reason))?;
+        let base = source_prefix(name, node).map_err(|reason| (line, reason))?;
         let kind = match node.get("type").and_then(Node::text) {
             Some(kind) => kind.to_owned(),
             None if file == "dotcloud_build.yml" => guess_kind(name, &base, source).to_owned(),
@@ -211,7 +211,7 @@ fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
 }
 
 /// The service's part of the source, as a prefix of paths: empty, or `…/`.
-fn base(name: &str, node: &Node) -> Result<String, String> {
+fn source_prefix(name: &str, node: &Node) -> Result<String, String> {
     let directory = node.get("approot").and_then(Node::text).unwrap_or(".");
     let parts: Vec<&str> = directory.split('/').filter(|part| !["", "."].contains(part)).collect();
     if parts.contains(&"..") {

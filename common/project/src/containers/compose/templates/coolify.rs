@@ -12,7 +12,7 @@ use crate::Source;
 use crate::pattern::pattern;
 
 /// The beginnings of generated variables after `SERVICE_`, longer ones first. Despite its name, `BASE64` is plain text.
-const FORMATS: [(&str, SecretFormat); 15] = [
+const SECRET_FORMATS: [(&str, SecretFormat); 15] = [
     ("PASSWORDWITHSYMBOLS_64_", SecretFormat::Base64(47)),
     ("PASSWORDWITHSYMBOLS_", SecretFormat::Base64(23)),
     ("PASSWORD_64_", SecretFormat::Alphanumeric(64)),
@@ -51,7 +51,7 @@ impl<'a> Address<'a> {
 
 fn format_of(name: &str) -> Option<SecretFormat> {
     let rest = name.strip_prefix("SERVICE_")?;
-    FORMATS.iter().find(|(prefix, _)| rest.starts_with(prefix)).map(|(_, format)| *format)
+    SECRET_FORMATS.iter().find(|(prefix, _)| rest.starts_with(prefix)).map(|(_, format)| *format)
 }
 
 /// Reads a compose file that may be one of Coolify's.
@@ -76,7 +76,7 @@ pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], sc
     let port = pattern!(r"(?m)^# *port: *(\d+)").captures(text);
     let domains = domains(services, port.and_then(|captures| captures.get(1)?.as_str().parse().ok()));
     for name in &special_names {
-        let service = name.strip_prefix("SERVICE_NAME_").and_then(|name| named(services, name));
+        let service = name.strip_prefix("SERVICE_NAME_").and_then(|name| find_service(services, name));
         if let Some(format) = format_of(name) {
             scope.generated.insert((*name).to_owned(), format);
         } else if let Some(Address { key, host, .. }) = Address::parse(name) {
@@ -107,7 +107,7 @@ pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], sc
 }
 
 /// The service that a part of a variable's name stands for.
-fn named<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
+fn find_service<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
     let plain = |text: &str| text.to_ascii_uppercase().replace(['-', '_', '.'], "");
     services.iter().find(|service| plain(&service.name) == plain(name))
 }
@@ -141,7 +141,7 @@ fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
                 && owner(&domains, address.host).is_none()
             {
                 let is_first = domains.is_empty();
-                if let Some(service) = named(services, address.host).or_else(|| is_first.then_some(service)) {
+                if let Some(service) = find_service(services, address.host).or_else(|| is_first.then_some(service)) {
                     domains.push(domain(service, &address, ""));
                 }
             }
