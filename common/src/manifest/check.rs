@@ -33,7 +33,7 @@ impl<'a> LocatedValue<'a> {
 /// Checks the whole document.
 pub(super) fn check(root: &Node, table: &'static Table, faults: &mut Faults) {
     let located = LocatedValue { node: root, path: Path::root(), key: Position::START };
-    Checker { faults }.map(&located, table);
+    Checker { faults }.check_map(&located, table);
 }
 
 struct Checker<'faults> {
