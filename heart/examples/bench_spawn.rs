@@ -35,7 +35,7 @@ use pacemaker_client::Client;
 const PROGRAM: &str = "/bin/true";
 
 /// Longer than a shim's cleanup takes.
-const REST: Duration = Duration::from_millis(5);
+const CLEANUP_DELAY: Duration = Duration::from_millis(5);
 
 const SMALL_BYTES: usize = 10 << 20;
 const LARGE_BYTES: usize = 1 << 30;
@@ -68,15 +68,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         writeln!(out, "{name}")?;
         for bytes in [SMALL_BYTES, LARGE_BYTES] {
             let memory = vec![1_u8; bytes];
-            let line = bench.rounds(rounds, starts, REST, pair)?;
+            let line = bench.run_rounds(rounds, starts, CLEANUP_DELAY, pair)?;
             writeln!(out, "{:>7} MB {line}", bytes >> 20)?;
             drop(std::hint::black_box(memory));
         }
-        let line = bench.rounds(rounds, starts, Duration::ZERO, pair)?;
+        let line = bench.run_rounds(rounds, starts, Duration::ZERO, pair)?;
         writeln!(out, "{:>10} {line}", "in a row")?;
     }
 
-    bench.memory(&mut out)
+    bench.report_memory(&mut out)
 }
 
 /// How a program is started.
@@ -96,7 +96,7 @@ enum StartMethod {
 }
 
 /// The flags that come closest to our sandbox. It has no layers, no limits and no other user.
-const BUBBLEWRAP: &str = "--unshare-pid --unshare-ipc --unshare-cgroup --die-with-parent --ro-bind /usr /usr \
+const BUBBLEWRAP_FLAGS: &str = "--unshare-pid --unshare-ipc --unshare-cgroup --die-with-parent --ro-bind /usr /usr \
     --symlink usr/bin /bin --symlink usr/lib /lib --symlink usr/lib64 /lib64 --ro-bind /etc /etc --ro-bind /sys /sys \
     --proc /proc --dev /dev --bind /var/tmp /tmp --bind /var/tmp /app --chdir /app";
 
@@ -123,7 +123,7 @@ struct Bench {
 }
 
 /// The sandbox of an image that has only the program; none without root or BusyBox.
-fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn Error>> {
+fn image_sandbox(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn Error>> {
     let mut sandbox = heart::instances::sandbox_planner::sample(config, spawner)?;
     let (Some(user), Files::Layered { tree, .. }) = (sandbox.user, &sandbox.files) else {
         return Ok(None);
@@ -165,13 +165,13 @@ impl Bench {
         let config = |name| Config::new(NodeId(1), directory.join(name), program.clone(), client.clone());
         Ok(Self {
             sandbox: heart::instances::sandbox_planner::sample(&config("ordinary"), &spawner)?,
-            image: image(&config("image"), &spawner)?,
+            image: image_sandbox(&config("image"), &spawner)?,
             spawner,
             directory,
         })
     }
 
-    fn rounds(
+    fn run_rounds(
         &self,
         rounds: usize,
         starts: usize,
@@ -224,7 +224,7 @@ impl Bench {
                     StartMethod::Image => self.managed_start(self.image.as_ref())?,
                     StartMethod::Bubblewrap => {
                         let mut command = Command::new("bwrap");
-                        command.args(BUBBLEWRAP.split_ascii_whitespace()).arg(PROGRAM);
+                        command.args(BUBBLEWRAP_FLAGS.split_ascii_whitespace()).arg(PROGRAM);
                         let times = plain_start(&mut command)?;
                         Times { to_start: times.to_end, ..times }
                     }
@@ -243,7 +243,7 @@ impl Bench {
         let request = specification.write(&run)?;
 
         let started = Instant::now();
-        let record = running(self.spawner.spawn(&request)?)?;
+        let record = expect_running(self.spawner.spawn(&request)?)?;
         let to_start = started.elapsed();
         wait_end(&record.application)?;
         let to_end = started.elapsed();
@@ -269,14 +269,14 @@ impl Bench {
     }
 
     /// How much memory a shim uses while its application runs.
-    fn memory(&self, out: &mut impl std::io::Write) -> Result<(), Box<dyn Error>> {
+    fn report_memory(&self, out: &mut impl std::io::Write) -> Result<(), Box<dyn Error>> {
         let mut shims = Vec::new();
         for number in 0..20 {
             let run = self.directory.join(format!("memory-{number}"));
             let mut specification = self.specification(&["sleep", "1000"]);
             specification.log_directory = run.join("log");
             let request = specification.write(&run)?;
-            shims.push((running(self.spawner.spawn(&request)?)?.shim, run));
+            shims.push((expect_running(self.spawner.spawn(&request)?)?.shim, run));
         }
 
         let mut private = 0;
@@ -317,7 +317,7 @@ impl Drop for Bench {
     }
 }
 
-fn running(started: Started) -> Result<ProcessRecord, Box<dyn Error>> {
+fn expect_running(started: Started) -> Result<ProcessRecord, Box<dyn Error>> {
     match started {
         Started::Running(record) => Ok(record),
         Started::Failed { message, .. } => Err(message.into()),

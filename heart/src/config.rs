@@ -107,9 +107,9 @@ pub enum Isolation {
 /// A directory of the node that applications see at the same path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostDirectory {
-    /// Its path.
+    /// The path of the directory.
     pub path: PathBuf,
-    /// Whether applications may write there, as far as its modes allow it.
+    /// Whether applications may write to the directory, as far as its permissions allow.
     pub is_writable: bool,
 }
 

@@ -119,7 +119,8 @@ impl Firewall {
         Ok(())
     }
 
-    /// Lets own networks out over IPv6 too, if the machine has it. Returns true if they can use it.
+    /// Lets the own networks of sandboxes connect out over IPv6 too, if the machine has IPv6. Returns true if they can
+    /// use IPv6.
     pub(crate) fn offer_ipv6(&self) -> bool {
         static WARNING: Once = Once::new();
         let warn = |error: &io::Error| {

@@ -29,9 +29,9 @@ use crate::firewall::{self, tables::Table};
 use crate::machine::addresses::own_addresses;
 
 /// The delays after failed requests to the pacemakers.
-const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// The delays between two checks while something has failed, or unencrypted connections remain.
-const RECHECK: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+const RECHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
 /// The time between two checks while nothing is wrong.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest time between two updates. Programs such as fail2ban change the firewall constantly.
@@ -103,7 +103,7 @@ impl TunnelKeeper {
         mut meshes: watch::Receiver<Option<Arc<Mesh>>>,
         statuses: &watch::Sender<TunnelStatus>,
     ) {
-        let mut recheck = RECHECK;
+        let mut recheck = RECHECK_BACKOFF;
         let rules = firewall::RuleChanges::subscribe();
         let mut pace = host::ticker(UPDATE_INTERVAL);
         let mut reported_generation = None;
@@ -124,7 +124,7 @@ impl TunnelKeeper {
             let is_settled = self.status.failure.is_none() && self.status.plain_ports.is_empty();
             let delay = if is_settled { REPAIR_INTERVAL } else { recheck.next_wait() };
             tokio::select! {
-                Ok(()) = meshes.changed() => recheck = RECHECK,
+                Ok(()) = meshes.changed() => recheck = RECHECK_BACKOFF,
                 () = rules.next() => {}
                 Some(()) = async { self.process.as_mut()?.ended().await } => {}
                 () = host::delay(delay) => {}
@@ -206,14 +206,14 @@ fn save(file: &Path, text: &[u8]) -> io::Result<()> {
 }
 
 async fn watch_mesh(client: &Client, meshes: &watch::Sender<Option<Arc<Mesh>>>) {
-    let mut retry = RETRY;
+    let mut retry = RETRY_BACKOFF;
     loop {
         let generation = meshes.borrow().as_ref().map_or(Generation(0), |mesh| mesh.generation);
         match client.watch(&MESH, (), WatchQuery::after(generation)).await {
             Ok(Some(mesh)) => {
                 meshes.send_replace(Some(Arc::new(mesh)));
             }
-            Ok(None) => retry = RETRY,
+            Ok(None) => retry = RETRY_BACKOFF,
             Err(error) => {
                 tracing::debug!(%error, "could not watch the tunnels");
                 let delay = if error.is_removal() { REPAIR_INTERVAL } else { retry.next_wait() };
@@ -224,7 +224,7 @@ async fn watch_mesh(client: &Client, meshes: &watch::Sender<Option<Arc<Mesh>>>) 
 }
 
 async fn report(client: &Client, node: NodeId, mut statuses: watch::Receiver<TunnelStatus>) {
-    let mut retry = RETRY;
+    let mut retry = RETRY_BACKOFF;
     while statuses.changed().await.is_ok() {
         let status = statuses.borrow_and_update().clone();
         if let Err(error) = client.change(&REPORT_TUNNEL, node, &status, None).await

@@ -21,7 +21,7 @@ use crate::instances::snapshot::Snapshot;
 pub(crate) use usage::{UsageCollector, count};
 
 /// All states of instances, with their names in metrics.
-const STATES: [(InstanceState, &str); 7] = [
+const STATE_NAMES: [(InstanceState, &str); 7] = [
     (InstanceState::Allocated, "allocated"),
     (InstanceState::Registered, "registered"),
     (InstanceState::Starting, "starting"),
@@ -102,7 +102,7 @@ impl Metrics {
         self.since_contact.set(since_contact.duration().as_secs_f64());
         {
             let snapshot = snapshot.borrow();
-            for (state, name) in STATES {
+            for (state, name) in STATE_NAMES {
                 let count = snapshot.instances.iter().filter(|instance| instance.state == state).count();
                 self.instances.get_or_create(&StateLabel { state: name }).set(i64::try_from(count).unwrap_or(i64::MAX));
             }

@@ -67,7 +67,7 @@ pub trait Runtime: Sync {
     /// The name in a manifest.
     fn name(&self) -> &'static str;
 
-    /// Its versions, and what they add to the environment of commands.
+    /// The runtime's versions, and what they add to the environment of commands.
     fn versions(&self) -> Versions;
 
     /// The program to execute and its arguments: by default, the launch command. `_program` is the chosen version's

@@ -111,13 +111,13 @@ pub struct Sandbox {
     /// The image that [`files`](Self::files) contain, which is the root directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageRoot>,
-    /// The users of its own user namespace, if it has one.
+    /// The users of the sandbox's own user namespace, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<UserRange>,
-    /// Its own network; none if it uses the machine's.
+    /// The sandbox's own network; none if it uses the machine's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
-    /// Its importance when memory runs out; none if an older heart has started it.
+    /// The run's importance when memory runs out; none if an older heart started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rank: Option<MemoryRank>,
     /// True if its system calls are filtered.
@@ -146,11 +146,11 @@ pub enum Files {
 /// A file or directory of the node that the sandbox shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// Its path on the node.
+    /// The path on the node.
     pub outside: PathBuf,
-    /// Its path in the sandbox.
+    /// The path in the sandbox.
     pub inside: PathBuf,
-    /// Whether processes may write to it, as far as its modes allow.
+    /// Whether processes may write to the mount, as far as its permissions allow.
     #[serde(default)]
     pub is_writable: bool,
 }

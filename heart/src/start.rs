@@ -56,7 +56,7 @@ pub struct Running {
     pub routes: axum::Router,
     /// The metrics in Prometheus's text format, without the final line. [`Names`] says whether they name applications.
     pub metrics: Arc<dyn Fn(Names) -> String + Send + Sync>,
-    /// What instances use, for the node's statistics.
+    /// The resource usage of instances, for the node's statistics.
     pub counters: Counters,
     /// The address at which routers and crons reach this node's instances. Send the new one if it changes.
     pub instance_address: watch::Sender<IpAddr>,
@@ -371,7 +371,7 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
         Packages::new(directories.clone(), config.client.clone(), Crash(config.crash_at), boot_id.clone(), stopping);
     packages.clean_up().map_err(directory_error(directories.packages()))?;
     let runs = Runs::new(config.shim_program.clone(), Crash(config.crash_at));
-    let planner = planner(config, &runs)?;
+    let planner = create_planner(config, &runs)?;
 
     let is_ours = |assignment: &Assignment| is_ours(assignment, config);
     let key = DiskKey::load(&directories.key()).map_err(directory_error(directories.key()))?;
@@ -402,7 +402,7 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
 }
 
 /// Creates the planner of sandboxes, and logs which features this node lacks.
-fn planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
+fn create_planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
     let probe = NodeProbe { config, spawner: runs.spawner() };
     let planner = probe.planner().map_err(Error::Isolation)?;
     let isolation = planner.isolation();

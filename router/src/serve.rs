@@ -28,7 +28,7 @@ use crate::tcp::TcpPorts;
 use crate::worker::{Shared, Worker};
 
 /// How often a worker checks its connections; this is also the unit of its clock.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a connection could not be accepted, usually for lack of descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
@@ -211,7 +211,7 @@ impl WorkerContext {
     /// Once a second: advances the worker's clock, enforces timeouts, and does the housekeeping.
     async fn tick(&self) {
         let worker = &self.worker;
-        let mut interval = host::ticker(TICK);
+        let mut interval = host::ticker(TICK_INTERVAL);
         loop {
             interval.tick().await;
             let now = worker.clock.tick();

@@ -167,7 +167,7 @@ impl Tables {
         }
     }
 
-    /// True while the router still answers requests, but load balancers should send theirs elsewhere.
+    /// True while the router still answers requests, but load balancers should stop sending requests to it.
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }

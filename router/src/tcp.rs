@@ -49,7 +49,7 @@ impl TcpPorts {
                 continue;
             };
             let is_first_attempt = !shared_listeners.contains_key(&port);
-            match share(shared_listeners.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
+            match share_listener(shared_listeners.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
                 Ok(listener) => {
                     let task = accept(Rc::clone(worker), listener, port, Rc::clone(&self.sockets));
                     entry.insert(AbortOnDropHandle::new(spawn_local(task)));
@@ -64,7 +64,7 @@ impl TcpPorts {
 }
 
 /// Duplicates the listener of a port, and opens it first if no other worker has.
-fn share(shared_listener: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
+fn share_listener(shared_listener: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
     let listener = match shared_listener {
         Some(listener) => listener,
         None => shared_listener.insert(host::port::or_ipv4(address, |address| listen::bind(address, 1))?.0.remove(0)),

@@ -426,7 +426,7 @@ const fn rank_of(assigned: &AssignedBuild) -> MemoryRank {
     if assigned.is_release_command || assigned.run.is_some() { MemoryRank::Application } else { MemoryRank::Build }
 }
 
-/// A build or a command, as far as its image and its network are concerned.
+/// Describes a build or a command for the setup of its image and its network.
 fn contained_process<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> ContainedProcess<'a> {
     ContainedProcess {
         runtime: assigned.runtime.as_ref(),

@@ -34,7 +34,7 @@ const QUIET_ENV: [(&str, &str); 4] = [
 ];
 /// The headers for native modules, unless the runtime has chosen a Node.js with its own headers. If there are none, npm
 /// downloads them.
-const HEADERS: &str = "/usr/include/node/node.h";
+const NODE_HEADER_FILE: &str = "/usr/include/node/node.h";
 
 /// The cache of an application.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl Cache {
             environment.entry(name.to_owned()).or_insert(path);
         }
 
-        let headers = Path::new(HEADERS).exists().then_some((NODE_HEADERS, "/usr"));
+        let headers = Path::new(NODE_HEADER_FILE).exists().then_some((NODE_HEADERS, "/usr"));
         for (name, value) in QUIET_ENV.into_iter().chain(headers) {
             environment.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }

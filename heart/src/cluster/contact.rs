@@ -36,7 +36,7 @@ pub(crate) struct PacemakerContext {
     pub(crate) shutdown: CancellationToken,
 }
 
-/// What the tasks that talk to pacemakers share with the main loop.
+/// The state that the main loop shares with the tasks that talk to pacemakers.
 #[derive(Debug)]
 pub(crate) struct Contact {
     state: Mutex<ContactState>,

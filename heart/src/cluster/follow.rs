@@ -195,9 +195,9 @@ enum Refusal {
          older than the current one of term {current_term}, generation {current_generation}"
     )]
     Older {
-        /// Its term.
+        /// The term of the refused assignment.
         term: u64,
-        /// Its generation.
+        /// The generation of the refused assignment.
         generation: Generation,
         /// The highest term seen.
         current_term: u64,

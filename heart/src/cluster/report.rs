@@ -42,7 +42,7 @@ pub(crate) struct Reporter {
     pub(crate) node_ttl: Span,
     /// The lease of exclusive instances, if they are fenced.
     pub(crate) lease: Option<LeaseKeeper>,
-    /// What instances use, from the last measurement.
+    /// The resource usage of instances, from the last measurement.
     pub(crate) usages: watch::Receiver<Arc<Usages>>,
     /// How this node isolates applications.
     pub(crate) isolation: Isolation,

@@ -16,19 +16,19 @@ pub(super) fn allow_own_networks(family: Family) -> io::Result<()> {
     let ip = family.name();
     let tool = format!("{ip}tables");
     let has_iptables = find_tool(&tool).is_some();
-    let mut result = if has_iptables { iptables(&tool) } else { Ok(()) };
+    let mut result = if has_iptables { allow_in_iptables(&tool) } else { Ok(()) };
 
     let listing: Value = serde_json::from_str(&run_tool("nft", &["--json", "list", "chains"], "")?)?;
     let chains = listing["nftables"].as_array().into_iter().flatten().map(|entry| &entry["chain"]);
     for chain in chains.filter(|chain| chain["hook"] == "forward") {
         let allowed = match ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or_default()) {
-            ["inet", "firewalld", ..] => firewalld(),
+            ["inet", "firewalld", ..] => allow_in_firewalld(),
             // firewalld blocks everything on purpose, during a reload or in its panic mode.
             [_, table, _] if table.starts_with("firewalld") => Ok(()),
             // iptables refuses to work with a chain that nft has changed.
             [family, "filter", "FORWARD"] if family == ip && has_iptables => Ok(()),
             [family, table, name] if [ip, "inet"].contains(&family) && !table.starts_with("paasmaker") => {
-                nftables(&format!("{family} {table} {name}"))
+                allow_in_nftables(&format!("{family} {table} {name}"))
             }
             _ => Ok(()),
         };
@@ -39,7 +39,7 @@ pub(super) fn allow_own_networks(family: Family) -> io::Result<()> {
 }
 
 /// Adds the exceptions with iptables, which ufw and Docker use.
-fn iptables(tool: &str) -> io::Result<()> {
+fn allow_in_iptables(tool: &str) -> io::Result<()> {
     let rules = run_tool(tool, &["-w", "5", "-S", "FORWARD"], "")?;
     let mut forward_rules = rules.lines().filter_map(|line| line.strip_prefix("-A FORWARD "));
     let position = match forward_rules.position(|rule| rule.starts_with("-j REJECT") || rule == "-j DROP") {
@@ -56,14 +56,14 @@ fn iptables(tool: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn firewalld() -> io::Result<()> {
+fn allow_in_firewalld() -> io::Result<()> {
     if !run_tool("nft", &["--terse", "list table inet firewalld"], "")?.contains(INTERFACE_PREFIX) {
         run_tool("firewall-cmd", &["--zone=trusted", &format!("--add-interface={INTERFACE_PREFIX}+")], "")?;
     }
     Ok(())
 }
 
-fn nftables(chain: &str) -> io::Result<()> {
+fn allow_in_nftables(chain: &str) -> io::Result<()> {
     let rules = run_tool("nft", &["--handle", &format!("list chain {chain}")], "")?;
     let position = match final_refusal(&rules) {
         Some(handle) => format!("insert rule {chain} handle {handle}"),

@@ -20,7 +20,7 @@ pub(crate) enum Family {
 }
 
 impl Family {
-    /// Its name in nftables.
+    /// The name of the family in nftables.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::V4 => "ip",
@@ -32,9 +32,9 @@ impl Family {
 /// A table as it should be.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Table {
-    /// Its family and name.
+    /// The family and the name of the table.
     name: String,
-    /// Its chains; empty if the table should not exist.
+    /// The chains of the table; empty if the table should not exist.
     chains: String,
 }
 

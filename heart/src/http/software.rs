@@ -16,7 +16,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use crate::machine::software;
 
 /// The longest wait before a response.
-const WAIT: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The age at which a result is discarded, because its caller has gone.
 const RESULT_TTL: Duration = Duration::from_secs(10);
@@ -65,5 +65,5 @@ async fn install(
     };
 
     // The default says that the installation has not finished, so the caller asks again.
-    Json(tokio::time::timeout(WAIT, finishing).await.ok().flatten().unwrap_or_default())
+    Json(tokio::time::timeout(WAIT_MAX, finishing).await.ok().flatten().unwrap_or_default())
 }

@@ -18,7 +18,7 @@ use crate::instances::execute::Executor;
 use crate::toolchains::list_versions;
 
 /// The longest wait before a response.
-const WAIT: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The time for which a listing answers all requests. It also limits the work that a viewer can cause.
 const LISTING_TTL: Duration = Duration::from_mins(5);
 
@@ -43,7 +43,7 @@ async fn versions(
 
     // After a timeout, the default says that the listing has not finished, so the caller asks again.
     let finished =
-        tokio::time::timeout(WAIT, listing.wait_for(|listing| listing.is_finished)).await.ok().and_then(Result::ok);
+        tokio::time::timeout(WAIT_MAX, listing.wait_for(|listing| listing.is_finished)).await.ok().and_then(Result::ok);
     Ok(Json(finished.as_deref().cloned().unwrap_or_default()))
 }
 

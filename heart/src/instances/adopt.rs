@@ -44,7 +44,7 @@ pub enum Error {
     /// Could not end a process that belongs to no instance.
     #[error("could not end what is left of a run in {}", path.display())]
     Kill {
-        /// Its run directory.
+        /// The directory of the run.
         path: PathBuf,
         /// The cause.
         source: io::Error,
@@ -57,9 +57,9 @@ enum EarlierRun {
     Nothing,
     /// It is still running.
     Alive(ProcessRecord),
-    /// Its records are unreadable, and its processes may still be running.
+    /// The run's records are unreadable, and its processes may still be running.
     Unclear(ProcessRecord),
-    /// It has ended. There is an exit record, unless its shim was killed.
+    /// The run has ended. There is an exit record, unless its shim was killed.
     Ended,
 }
 
@@ -255,7 +255,8 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
         if let Some(id) = id
             && !directory.runs().map(|run| end_run(&run, id)).iter().all(|has_ended| *has_ended)
         {
-            // Its records are the only trace of what is still running, so the next heart needs them to try again.
+            // The instance's records are the only trace of its remaining processes, so the next heart needs them to try
+            // again.
             continue;
         }
 
@@ -351,7 +352,7 @@ mod tests {
     use super::*;
     use crate::tests::samples;
 
-    const ONE: InstanceId = InstanceId(1);
+    const INSTANCE: InstanceId = InstanceId(1);
 
     fn has_code(directory: &WorkDirectory, _: ApplicationId) -> bool {
         directory.code().is_dir()
@@ -361,7 +362,7 @@ mod tests {
     fn adopted(boot_id: &str, is_synced: bool) -> (LocalInstance, WorkDirectory, tempfile::TempDir) {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
-        let directory = directories.instance(ONE);
+        let directory = directories.instance(INSTANCE);
         fs::create_dir_all(directory.code()).unwrap();
         fs::create_dir_all(directory.run()).unwrap();
         for record in ["specification.json", "process.json"] {
@@ -372,11 +373,11 @@ mod tests {
         entry.is_laid_out = true;
         entry.is_synced = is_synced;
         entry.port = Some(20_000);
-        let entries = BTreeMap::from([(ONE, entry)]);
+        let entries = BTreeMap::from([(INSTANCE, entry)]);
 
         let mut instances = adopt(&directories, entries, "this boot", &has_code).unwrap();
 
-        (instances.remove(&ONE).unwrap(), directory, root)
+        (instances.remove(&INSTANCE).unwrap(), directory, root)
     }
 
     #[test]
@@ -419,7 +420,7 @@ mod tests {
     fn process_with_unclear_records_is_stopped_before_anything_starts() {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
-        let directory = directories.instance(ONE);
+        let directory = directories.instance(INSTANCE);
         fs::create_dir_all(directory.run()).unwrap();
 
         let identity = ProcessIdentity::current().unwrap();
@@ -430,10 +431,10 @@ mod tests {
 
         let entry = Entry::new(&samples::instance(1), &identity.boot_id);
 
-        let entries = BTreeMap::from([(ONE, entry)]);
+        let entries = BTreeMap::from([(INSTANCE, entry)]);
         let instances = adopt(&directories, entries, &identity.boot_id, &has_code).unwrap();
 
-        let condition = &instances[&ONE].condition;
+        let condition = &instances[&INSTANCE].condition;
         assert!(matches!(condition, Condition::Stopping { process: stopped, .. } if *stopped == process));
     }
 
@@ -451,11 +452,11 @@ mod tests {
 
         let mut entry = Entry::new(&samples::instance(1), "this boot");
         entry.is_laid_out = true;
-        fs::create_dir_all(directories.instance(ONE).code()).unwrap();
+        fs::create_dir_all(directories.instance(INSTANCE).code()).unwrap();
 
-        let instances = adopt(&directories, BTreeMap::from([(ONE, entry)]), "this boot", &has_code).unwrap();
+        let instances = adopt(&directories, BTreeMap::from([(INSTANCE, entry)]), "this boot", &has_code).unwrap();
 
-        assert!(instances[&ONE].entry.is_laid_out);
+        assert!(instances[&INSTANCE].entry.is_laid_out);
         assert!(stray.exists() && build.exists());
     }
 
@@ -463,7 +464,7 @@ mod tests {
     fn records_are_kept_for_processes_that_could_not_be_killed() {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
-        let runs = [directories.instance(ONE).run(), directories.build(common::id::JobId(2)).run()];
+        let runs = [directories.instance(INSTANCE).run(), directories.build(common::id::JobId(2)).run()];
         for run in &runs {
             fs::create_dir_all(run).unwrap();
             fs::write(run.join("process.json"), "").unwrap();

@@ -51,7 +51,7 @@ pub(crate) struct DiskGuard {
 struct TemporaryOwner {
     id: InstanceId,
     pid: Option<u32>,
-    /// True if it has been replaced or stopped, and its process has ended.
+    /// True if the instance has been replaced or stopped, and its process has ended.
     is_stopped: bool,
 }
 
@@ -71,12 +71,12 @@ impl DiskGuard {
         let mut deletion: Option<JoinHandle<()>> = None;
         // The fill at the last search that found no culprit. Searches walk files, so a quiet disk is rarely searched.
         let mut last_search: Option<DiskFill> = None;
-        let mut fill = self.fill().await?;
+        let mut fill = self.measure_fill().await?;
 
         loop {
             host::delay(pressure::delay(fill)).await;
             let before = fill;
-            fill = self.fill().await?;
+            fill = self.measure_fill().await?;
             let level = DiskPressure::of(fill);
             let is_deleting = deletion.as_ref().is_some_and(|task| !task.is_finished());
 
@@ -106,13 +106,13 @@ impl DiskGuard {
         }
     }
 
-    async fn fill(&self) -> io::Result<DiskFill> {
+    async fn measure_fill(&self) -> io::Result<DiskFill> {
         let root = self.executor.directories.root().to_owned();
         host::blocking(move || Ok(disk_fill(&root))).await
     }
 
     /// The instances whose `/tmp` may be deleted: all assigned ones, except managed servers and those about to start.
-    fn owners(&self) -> Vec<TemporaryOwner> {
+    fn temporary_owners(&self) -> Vec<TemporaryOwner> {
         let assignment = self.assignments.borrow().clone();
         let goals: BTreeMap<InstanceId, InstanceGoal> = assignment
             .iter()
@@ -142,7 +142,7 @@ impl DiskGuard {
     }
 
     async fn clear_stopped(&self) -> io::Result<()> {
-        let mut owners = self.owners();
+        let mut owners = self.temporary_owners();
         owners.retain(|owner| owner.is_stopped);
         let sizes = self.measure(&owners).await?;
         for (owner, bytes) in owners.into_iter().zip(sizes) {
@@ -155,12 +155,12 @@ impl DiskGuard {
 
     /// Clears the largest `/tmp` of an instance without a database. Returns false if none is worth clearing.
     async fn clear_largest(&self) -> io::Result<bool> {
-        let without_database = self.owners().into_iter().filter(|owner| !owner.pid.is_some_and(runs_database));
+        let without_database = self.temporary_owners().into_iter().filter(|owner| !owner.pid.is_some_and(runs_database));
         let owners: Vec<_> = host::blocking(move || Ok(without_database.collect())).await?;
         let sizes = self.measure(&owners).await?;
 
         // Space may have been freed during the measurement.
-        let chosen = pressure::choose(&sizes, self.fill().await?);
+        let chosen = pressure::choose(&sizes, self.measure_fill().await?);
         if let Some(index) = chosen {
             self.clear(owners[index], sizes[index]).await;
         }

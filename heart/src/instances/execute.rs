@@ -74,7 +74,7 @@ pub(crate) struct FetchedToolchain {
 #[deref(forward)]
 pub(crate) struct Executor(Arc<Shared>);
 
-/// What the tasks share.
+/// The state that the executor's tasks share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directories: Directories,

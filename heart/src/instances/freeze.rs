@@ -22,7 +22,7 @@ use crate::process::shim::{FrozenProcesses, ProcessRecord, StoredSpecification};
 use crate::sandbox::descriptor_path;
 
 /// The name of the socket in the client's `/tmp`.
-const SOCKET: &str = "freeze.socket";
+const SOCKET_NAME: &str = "freeze.socket";
 
 /// Freezes an application for one client.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ pub(crate) fn serve(executor: &Executor, client: &mut AssignedInstance) -> io::R
     }
 
     let listener = listen(&executor.directories.instance(client.id).temporary())?;
-    client.env.insert(SOCKET_VARIABLE.to_owned(), format!("/tmp/{SOCKET}"));
+    client.env.insert(SOCKET_VARIABLE.to_owned(), format!("/tmp/{SOCKET_NAME}"));
     // The application's limits would make the freeze longer, and leave no room for a long list of files.
     client.limits.cpu_milli = None;
     client.limits.memory = None;
@@ -75,7 +75,7 @@ fn listen(directory: &Path) -> io::Result<UnixListener> {
     fs::create_dir_all(directory)?;
     // The real path may be too long for a socket.
     let directory = File::open(directory)?;
-    let path = descriptor_path(&directory).join(SOCKET);
+    let path = descriptor_path(&directory).join(SOCKET_NAME);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(path, Permissions::from_mode(0o666))?;
     Ok(listener)
@@ -84,7 +84,7 @@ fn listen(directory: &Path) -> io::Result<UnixListener> {
 impl Freezer {
     fn handle(&self, mut client: UnixStream) -> io::Result<()> {
         client.set_nonblocking(false)?;
-        let writers = self.writers()?;
+        let writers = self.find_writers()?;
         let deadline = Instant::now() + FREEZE_LIMIT;
         let _frozen = FrozenProcesses::stop(&writers, &self.pm, deadline)?;
 
@@ -102,7 +102,7 @@ impl Freezer {
     }
 
     /// All other runs that see the directories: instances, one-off commands, release commands and health checks.
-    fn writers(&self) -> io::Result<Vec<ProcessRecord>> {
+    fn find_writers(&self) -> io::Result<Vec<ProcessRecord>> {
         let runs = run_directories(self.directories.root())
             .into_iter()
             .flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);

@@ -60,11 +60,11 @@ const MISSED_CHECKS_MAX: u32 = 6;
 pub(crate) enum StartCheck {
     /// It must live this long.
     Lives(Span),
-    /// Its image's health check must pass within this time.
+    /// The image's health check must pass within this time.
     Passes(Span, Box<HealthCheck>),
     /// It must exit with code 0 within this time.
     Completes(Span),
-    /// It must listen, and answer if it has a health path.
+    /// The process must listen, and must respond if it has a health path.
     Listens {
         /// The address that routers and crons use.
         at: SocketAddr,
@@ -76,7 +76,7 @@ pub(crate) enum StartCheck {
         bind_option: Option<&'static str>,
         /// The port that the program must listen on, if it has its own network.
         own_port: Option<u16>,
-        /// True if it fails as soon as it serves HTTP on another port.
+        /// True if the check fails as soon as the process serves HTTP on another port.
         watches_other_ports: bool,
         /// A file that the process removes when it is ready.
         starting_file: Option<PathBuf>,

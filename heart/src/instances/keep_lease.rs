@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use crate::process::shim::{BootTime, LeaseFile};
 
 /// How long to wait for the disk, which normally takes some microseconds. Reports must continue even if it hangs.
-const TIMEOUT: Duration = Duration::from_millis(200);
+const DISK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Extends the lease.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl LeaseKeeper {
             extended.is_ok()
         });
 
-        match tokio::time::timeout(TIMEOUT, &mut writing).await {
+        match tokio::time::timeout(DISK_TIMEOUT, &mut writing).await {
             Ok(written) => self.is_written = written.unwrap_or(false),
             Err(_elapsed) => {
                 tracing::warn!("the disk is slow: extending the lease of exclusive instances takes too long");

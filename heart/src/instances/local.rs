@@ -78,11 +78,11 @@ pub struct LocalInstance {
     pub retry_removal_at: Option<Moment>,
     /// How many ports in a row were taken by other processes.
     pub ports_lost: u8,
-    /// True once it has exceeded its disk limit.
+    /// True once the instance has exceeded its disk limit.
     pub is_over_quota: bool,
-    /// The reason to delete its `/tmp` as soon as it has no process.
+    /// The reason to delete the instance's `/tmp` as soon as the instance has no process.
     pub clear_reason: Option<String>,
-    /// The requests for it, if it may sleep.
+    /// Tracks the requests for an instance that may sleep.
     pub awake: WakeState,
 }
 
@@ -99,7 +99,7 @@ pub struct Entry {
     pub is_synced: bool,
     /// How long its processes may take to stop.
     pub grace: Span,
-    /// Its port, from its first start until it is removed.
+    /// The port of the instance, from its first start until its removal.
     pub port: Option<u16>,
     /// How often it has been started.
     pub runs: u64,
@@ -109,10 +109,10 @@ pub struct Entry {
     pub restarts: u32,
     /// Why it is not running.
     pub failure: Option<Failure>,
-    /// Why it was last restarted, until it has run well.
+    /// The reason for the last restart, which is kept until the instance has run well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<Failure>,
-    /// True once it has served since it was last told to run: after a restart, it may then run while unhealthy.
+    /// True if the instance has served since it was last told to run. After a restart, it may then run while unhealthy.
     #[serde(default)]
     pub has_served: bool,
     /// True from the decision to let it sleep until its next start has succeeded or failed.
@@ -124,7 +124,7 @@ pub struct Entry {
     /// True if its restart policy allows no other run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_finished: bool,
-    /// Why it receives no requests although it runs.
+    /// The reason why the instance receives no requests although it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
     /// The instance's application, whose directory keeps its log after its removal; 0 in an entry of the first
@@ -152,7 +152,7 @@ pub enum Condition {
     Failing {
         /// The process.
         process: ProcessRecord,
-        /// What is wrong.
+        /// The cause of the failure.
         failure: Failure,
     },
     /// The process has been told to end.
@@ -184,7 +184,7 @@ impl Condition {
 pub enum StopReason {
     /// It should not run any more.
     NotWanted,
-    /// It failed its start check, or another process listens on its port.
+    /// The process failed its start check, or another process listens on its port.
     Failed(Failure),
 }
 
@@ -199,7 +199,7 @@ pub enum Work {
     Canceling,
     /// Deleting its directory.
     Removing,
-    /// Its `/tmp` is being deleted.
+    /// The instance's `/tmp` is being deleted.
     Clearing,
 }
 
@@ -208,7 +208,7 @@ pub enum Work {
 pub struct LocalBuild {
     /// True for release commands.
     pub is_release_command: bool,
-    /// Its state.
+    /// The state of the build.
     pub state: BuildState,
     /// The tools that it has chosen so far.
     pub tools: Vec<ToolSpec>,

@@ -90,9 +90,9 @@ fn check(groups: &Groups, directories: &Directories) -> Option<Duration> {
     // Until an ended run has freed its memory, another run would seem to be the largest.
     let is_ending = |run: &RunFiles| run.directory.join(EVICTED_MARKER).exists();
     if let Some(run) = files.iter().find(|run| is_ending(run)) {
-        signal(&run.group, Signal::KILL);
+        signal_group(&run.group, Signal::KILL);
     } else if let Some((index, bytes)) = choose(&runs, margin) {
-        end(&files[index], &describe(&runs[index], bytes));
+        end_run(&files[index], &describe(&runs[index], bytes));
     }
     Some(SEARCH_DELAY)
 }
@@ -170,17 +170,17 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
     )
 }
 
-fn end(run: &RunFiles, cause: &str) {
+fn end_run(run: &RunFiles, cause: &str) {
     // The cause must be on disk before the run ends, and a busy disk would let the run grow meanwhile.
-    signal(&run.group, Signal::STOP);
+    signal_group(&run.group, Signal::STOP);
     tracing::warn!(cause, "memory is nearly exhausted: killing the processes of a run");
     if let Err(error) = fs::write(run.directory.join(EVICTED_MARKER), cause) {
         tracing::warn!(%error, "could not record why a run is ended");
     }
-    signal(&run.group, Signal::KILL);
+    signal_group(&run.group, Signal::KILL);
 }
 
-fn signal(group: &Group, signal: Signal) {
+fn signal_group(group: &Group, signal: Signal) {
     if let Err(error) = group.signal(signal) {
         tracing::debug!(%error, "could not end a run: it has probably ended already");
     }

@@ -30,7 +30,7 @@ use crate::sandbox::Mount;
 pub(crate) const NAME_SERVERS: &str = "/etc/resolv.conf";
 
 /// The list of hostnames.
-pub(crate) const HOSTS: &str = "/etc/hosts";
+pub(crate) const HOSTS_FILE: &str = "/etc/hosts";
 
 /// The shortest time between two updates of the firewall. Programs such as fail2ban change it constantly.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Tells forwarders when to look at the machine, so that one pass of the heart replaces the polling of each.
+//! Tells forwarders when to check the machine, so that they do not each have to poll it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

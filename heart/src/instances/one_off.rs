@@ -309,7 +309,7 @@ async fn forward_input(
     writer
 }
 
-/// The masker of secrets, and how long it may hold back the beginning of one.
+/// The masker of secrets, and how long it may hold back output that could be the beginning of a secret.
 struct Masking {
     masker: Option<Masker>,
     flush_delay: Duration,

@@ -28,7 +28,7 @@ use crate::sandbox::group::Groups;
 use crate::sandbox::{Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota};
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
-const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
+const TEMPORARY_DIRECTORIES: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
 
 /// `ENOSPC`, the error number for a full disk.
 const NO_SPACE: i32 = 28;
@@ -50,7 +50,7 @@ pub(crate) struct SandboxPlanner {
     limitations: Vec<String>,
 }
 
-/// What the tests of the node need.
+/// The inputs for testing which sandbox features the node supports.
 #[derive(Debug)]
 pub(crate) struct NodeProbe<'a> {
     /// The heart's configuration.
@@ -72,9 +72,9 @@ pub(crate) struct SandboxInputs<'a> {
     pub(crate) run: String,
     /// The limits in the manifest.
     pub(crate) limits: Limits,
-    /// Its share of a busy processor.
+    /// The run's share of a busy processor.
     pub(crate) priority: Priority,
-    /// Its importance when memory runs out.
+    /// The run's importance when memory runs out.
     pub(crate) rank: MemoryRank,
     /// True if its system calls are filtered.
     pub(crate) filters_calls: bool,
@@ -92,7 +92,7 @@ pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
     if planner.files == assignment::Files::Shared {
         return Err(planner.limitations.join("; "));
     }
-    planner.sample().map_err(|error| error.to_string())?
+    planner.sample_sandbox().map_err(|error| error.to_string())?
 }
 
 /// The reason why there are no sandboxes for ordinary users of Ubuntu 24.04 and later.
@@ -225,7 +225,7 @@ impl NodeProbe<'_> {
 
     fn run_in(&self, planner: &SandboxPlanner) -> io::Result<Result<(), String>> {
         let directory = planner.directories.sandbox_probe();
-        let sandbox = match planner.sample()? {
+        let sandbox = match planner.sample_sandbox()? {
             Ok(sandbox) => sandbox,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -293,7 +293,7 @@ impl SandboxPlanner {
     }
 
     /// A sandbox of no application, with every feature of an ordinary one. The inner error is a sentence for people.
-    fn sample(&self) -> io::Result<Result<Sandbox, String>> {
+    fn sample_sandbox(&self) -> io::Result<Result<Sandbox, String>> {
         let directory = self.directories.sandbox_probe();
         remove_if_present(directory.root())?;
         fs::create_dir_all(self.directories.root().join(NEW_ROOT))?;
@@ -407,7 +407,7 @@ impl SandboxPlanner {
             mounts.push(Mount::read(directory.commands(), platform.join("bin")));
         }
         mounts.extend(inputs.mounts);
-        let temp_dirs = TEMPORARY.iter().filter(|dir| Path::new(dir).is_dir());
+        let temp_dirs = TEMPORARY_DIRECTORIES.iter().filter(|dir| Path::new(dir).is_dir());
         mounts.extend(temp_dirs.map(|dir| Mount::write(directory.temporary(), dir)));
         for HostDirectory { path, is_writable } in &self.settings.host_directories {
             if path.exists() {

@@ -21,13 +21,13 @@ use crate::sandbox::{Mount, chown_all};
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 
 /// Limits the threads that wait for storage that hangs, so that other applications still get one.
-static CHECKS: Semaphore = Semaphore::const_new(8);
+static CHECK_PERMITS: Semaphore = Semaphore::const_new(8);
 
 /// Checks that this node has the directories, and that they belong to the application's user.
 pub(crate) async fn check(directories: &[SharedDirectory], user: Option<u32>) -> Result<(), Failure> {
     for directory in directories {
         let checking = async {
-            let permit = CHECKS.acquire().await.map_err(io::Error::other)?;
+            let permit = CHECK_PERMITS.acquire().await.map_err(io::Error::other)?;
             let directory = directory.clone();
             let thread = host::spawn_blocking(move || {
                 let _permit = permit;

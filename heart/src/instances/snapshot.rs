@@ -122,7 +122,7 @@ fn idle_state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceS
     }
 }
 
-/// What each instance uses.
+/// The resource usage of each instance.
 pub(crate) type Usages = BTreeMap<InstanceId, Usage>;
 
 #[cfg(test)]

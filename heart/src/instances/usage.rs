@@ -66,7 +66,7 @@ struct WatchedRun {
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
-    /// Its processor time in microseconds, and when that was read.
+    /// The run's processor time in microseconds, and when it was read.
     last_sample: Option<(u64, Instant)>,
     usage: Usage,
 }

@@ -1,4 +1,4 @@
-//! The addresses of this machine, and those of the veth pairs that lead from it to own networks.
+//! The addresses of this machine, and of the veth pairs that connect it to the own networks of sandboxes.
 
 use std::collections::BTreeSet;
 use std::io;

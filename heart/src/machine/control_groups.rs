@@ -9,7 +9,7 @@ pub(crate) const ROOT: &str = "/sys/fs/cgroup";
 /// The controllers that enforce limits. In version 2 they share a hierarchy, and in version 1 each has its own.
 pub(crate) const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 /// The controller that measures processor time in version 1.
-pub(crate) const ACCOUNTING: &str = "cpuacct";
+pub(crate) const ACCOUNTING_CONTROLLER: &str = "cpuacct";
 
 /// This process's group in each hierarchy of version 1, by controller, according to `/proc/self/cgroup`. None if the
 /// controllers have version 2.
@@ -21,7 +21,7 @@ pub(crate) fn v1_paths(memberships: &str, root: &Path) -> Option<BTreeMap<String
             continue;
         };
         for controller in controllers.split(',') {
-            if CONTROLLERS.contains(&controller) || controller == ACCOUNTING {
+            if CONTROLLERS.contains(&controller) || controller == ACCOUNTING_CONTROLLER {
                 paths.insert(controller.to_owned(), group_path(root.join(controller), group));
             }
         }
@@ -53,11 +53,11 @@ pub(crate) fn used_memory(group: &Path, version: u32) -> Option<u64> {
         _ => ("memory.usage_in_bytes", "total_inactive_file"),
     };
     let statistics = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
-    Some(number(&group.join(usage))?.saturating_sub(field(&statistics, cache)))
+    Some(read_u64(&group.join(usage))?.saturating_sub(field(&statistics, cache)))
 }
 
 /// The number in a file; `None` for `max`, which stands for no limit in version 2.
-pub(crate) fn number(path: &Path) -> Option<u64> {
+pub(crate) fn read_u64(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 

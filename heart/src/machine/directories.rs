@@ -315,7 +315,7 @@ impl WorkDirectory {
         self.image_config().exists()
     }
 
-    /// The record of its removal, if its files are retained.
+    /// The record of the instance's removal, if its files are retained.
     pub(crate) fn retention_record(&self) -> PathBuf {
         self.root.join("retained.json")
     }
@@ -325,7 +325,7 @@ impl WorkDirectory {
         self.root.join("keep.json")
     }
 
-    /// The directory with the files that it has written in its package.
+    /// The directory with the files that the instance has written in its package.
     pub(crate) fn written(&self) -> PathBuf {
         let code = self.code();
         if code.is_dir() { code } else { self.layer().join(LAYER_FILES) }
@@ -344,8 +344,8 @@ impl WorkDirectory {
         self.root.join("tmp")
     }
 
-    /// The directories with its temporary files. An image has them in its layer, where they, or their parents, could be
-    /// links to the node's files. Blocks.
+    /// The directories with the instance's temporary files. With an image, they are in the layer, where they or their
+    /// parents could be links to the node's files. Blocks.
     pub(crate) fn all_temporary(&self) -> Vec<PathBuf> {
         let mut directories = vec![self.temporary()];
         if self.has_image() {

@@ -10,7 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 
 /// The first version with `mount_setattr`.
-const OLDEST: [u32; 2] = [5, 12];
+const OLDEST_VERSION: [u32; 2] = [5, 12];
 
 /// The reason why this machine's kernel cannot isolate applications, if it is too old.
 pub fn too_old() -> Option<String> {
@@ -37,8 +37,8 @@ pub(crate) fn can_confine() -> bool {
 fn describe_if_old(release: &str) -> Option<String> {
     let mut numbers = release.split(['.', '-']).map(str::parse::<u32>);
     let version = [numbers.next()?.ok()?, numbers.next()?.ok()?];
-    (version < OLDEST)
-        .then(|| format!("Linux {release} is too old for sandboxes, which need {}.{}", OLDEST[0], OLDEST[1]))
+    (version < OLDEST_VERSION)
+        .then(|| format!("Linux {release} is too old for sandboxes, which need {}.{}", OLDEST_VERSION[0], OLDEST_VERSION[1]))
 }
 
 /// A socket that receives the kernel's reports for some groups of a netlink protocol, without blocking.

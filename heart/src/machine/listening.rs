@@ -75,8 +75,8 @@ pub(crate) fn has_listener(port: u16) -> io::Result<bool> {
 
 /// Like [`has_listener`], for many callers: they share a list of all ports until it is older than `max_age`.
 pub(crate) fn had_listener(port: u16, max_age: Duration) -> io::Result<bool> {
-    static LIST: Mutex<Option<(Instant, Vec<u16>)>> = Mutex::new(None);
-    let mut list = LIST.lock();
+    static CACHED_PORTS: Mutex<Option<(Instant, Vec<u16>)>> = Mutex::new(None);
+    let mut list = CACHED_PORTS.lock();
     list.take_if(|(at, _)| at.elapsed() > max_age);
     // If the list is unavailable, each port is checked separately below.
     let (_, ports) = list.get_or_insert_with(|| (Instant::now(), listening_ports().unwrap_or_default()));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::control_groups::number;
+use super::control_groups::read_u64;
 
 /// The bounds of the eighth of a machine that applications do not get. The agent, its shims and the kernel need the
 /// smaller amount even on the smallest server.
@@ -28,7 +28,7 @@ pub(crate) const fn limit_file(version: u32) -> &'static str {
 /// The memory for the runs below a control group: that of the machine, or of the container, without the reserve.
 pub(crate) fn budget(group: &Path, version: u32) -> u64 {
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let limits = group.ancestors().skip(1).filter_map(|level| number(&level.join(limit_file(version))));
+    let limits = group.ancestors().skip(1).filter_map(|level| read_u64(&level.join(limit_file(version))));
     without_reserve(limits.fold(meminfo_field(&meminfo, "MemTotal:"), u64::min))
 }
 

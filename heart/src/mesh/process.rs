@@ -18,7 +18,7 @@ use tokio::time::{Instant, Interval};
 use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{request_stop, tunnel};
 
-const RECORD: &str = "process.json";
+const RECORD_FILE: &str = "process.json";
 /// The longest wait for an earlier tunnel to close its listener.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -36,7 +36,7 @@ pub(super) struct TunnelProcess {
 
 /// The tunnel that was started last.
 pub(super) fn recorded(heart: &Path) -> Option<ProcessIdentity> {
-    serde_json::from_slice(&fs::read(tunnel_directory(heart).join(RECORD)).ok()?).ok()
+    serde_json::from_slice(&fs::read(tunnel_directory(heart).join(RECORD_FILE)).ok()?).ok()
 }
 
 impl TunnelProcess {
@@ -89,7 +89,7 @@ impl TunnelProcess {
             request_stop(earlier)?;
         }
         // Overwriting the file works on a full disk, and it need not survive a power cut.
-        fs::write(tunnel_directory(heart).join(RECORD), serde_json::to_vec(&started)?)
+        fs::write(tunnel_directory(heart).join(RECORD_FILE), serde_json::to_vec(&started)?)
     }
 
     /// Waits until the process has ended; none if it was not started.

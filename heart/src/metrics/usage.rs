@@ -22,7 +22,7 @@ type Series = Family<Labels, Gauge<f64, AtomicU64>>;
 pub(crate) struct UsageCollector<'a> {
     /// The assignment, which has the names of the instances.
     pub(crate) assignment: Option<&'a Assignment>,
-    /// What each instance uses.
+    /// The resource usage of each instance.
     pub(crate) usages: &'a Usages,
     /// Whether to show names.
     pub(crate) names: Names,

@@ -44,7 +44,7 @@ pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
 }
 
 /// The logs of instances that exist. Callers list them first, so that they miss no log that moves meanwhile.
-fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
+fn list_live_logs(directories: &Directories) -> io::Result<Vec<StoredLog>> {
     let instances = logs::list(&directories.instances())?;
     let kept_logs = directories.logs();
     Ok(instances
@@ -56,15 +56,15 @@ fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
 
 /// The logs of one application.
 pub(crate) fn for_application(directories: &Directories, application: ApplicationId) -> io::Result<Vec<StoredLog>> {
-    let mut stored_logs = live(directories)?;
+    let mut stored_logs = list_live_logs(directories)?;
     stored_logs.retain(|log| log.owner.application == application);
     stored_logs.extend(StoredLog::for_application(&directories.logs(), application)?);
     Ok(stored_logs)
 }
 
 /// The logs of all instances, except those that were removed before `since`.
-fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<StoredLog>> {
-    let mut stored_logs = live(directories)?;
+fn list_logs_since(directories: &Directories, since: Timestamp) -> io::Result<Vec<StoredLog>> {
+    let mut stored_logs = list_live_logs(directories)?;
     let mut paths = StoredLog::all_paths(&directories.logs())?;
     // Moving a directory sets its `ctime`.
     let since = (since.0 / 1000).cast_signed();
@@ -80,7 +80,7 @@ pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<Lo
         let length = logs::length(log.current_directory())?;
         Ok((log.owner, length))
     };
-    let logs = changed(directories, since)?.into_iter().map(measure).collect::<io::Result<_>>()?;
+    let logs = list_logs_since(directories, since)?.into_iter().map(measure).collect::<io::Result<_>>()?;
     Ok(LogList { next, logs })
 }
 
@@ -105,7 +105,7 @@ fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Resu
         }
     }
 
-    let mut stored_logs = changed(directories, Timestamp(0))?;
+    let mut stored_logs = list_logs_since(directories, Timestamp(0))?;
     for log in &mut stored_logs {
         // A failure does not end the check: on a full disk, old lines must still be removed.
         if let Err(error) = log.settle(wall_clock()) {

@@ -280,7 +280,7 @@ impl Packages {
                 }
                 file => file?,
             },
-            () = abandoned(outcome) => {
+            () = wait_until_abandoned(outcome) => {
                 return Err(failure(FailureCode::Aborted, "the package is not needed any more"));
             }
             () = self.shutdown.cancelled() => {
@@ -432,7 +432,7 @@ async fn blocking(work: impl FnOnce() -> Result<(), Failure> + Send + 'static) -
 }
 
 /// Resolves when only the map of fetches has a receiver left.
-async fn abandoned(outcome: &watch::Sender<Outcome>) {
+async fn wait_until_abandoned(outcome: &watch::Sender<Outcome>) {
     let mut ticker = tokio::time::interval(ABANDON_CHECK_INTERVAL);
     loop {
         ticker.tick().await;

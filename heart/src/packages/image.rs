@@ -37,7 +37,7 @@ use crate::machine::tools::find_tool;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// The directory of a package with its images.
-pub(crate) const IMAGES: &str = ".pm-images";
+pub(crate) const IMAGES_DIRECTORY: &str = ".pm-images";
 
 /// The file that lists the parts of an image.
 pub(crate) const MANIFEST: &str = "manifest.json";
@@ -118,18 +118,18 @@ impl<'a> StoredImage<'a> {
         Ok(Self { spec, package, manifest })
     }
 
-    fn blob(&self, blob: &Blob) -> io::Result<File> {
+    fn open_blob(&self, blob: &Blob) -> io::Result<File> {
         open_part(&self.package, self.spec, blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?)
     }
 
     /// The image's configuration.
     pub(crate) fn config(&self) -> io::Result<ImageConfig> {
-        Ok(serde_json::from_slice(&read_small(self.blob(&self.manifest.config)?)?)?)
+        Ok(serde_json::from_slice(&read_small(self.open_blob(&self.manifest.config)?)?)?)
     }
 
     /// Copies the configuration to the directory of an instance or a command, which outlives the package.
     pub(crate) fn save_config(&self, directory: &WorkDirectory) -> io::Result<()> {
-        fs::write(directory.image_config(), read_small(self.blob(&self.manifest.config)?)?)
+        fs::write(directory.image_config(), read_small(self.open_blob(&self.manifest.config)?)?)
     }
 
     /// Applies its layers, and adds the files of the source. The caller must remove the directory after an error.
@@ -141,7 +141,7 @@ impl<'a> StoredImage<'a> {
         let limits = Limits { total_bytes: Limits::image().total_bytes.min(target.free_bytes), ..Limits::image() };
         let mut tree = ImageTree::open(target.root, target.owners, limits)?;
         for layer in &self.manifest.layers {
-            tree.apply(self.blob(layer)?).map_err(io::Error::other)?;
+            tree.apply(self.open_blob(layer)?).map_err(io::Error::other)?;
         }
 
         let account = accounts::find(&tree, self.spec, &self.config()?)?;
@@ -203,7 +203,7 @@ pub(crate) fn unusable(spec: &ImageSpec, error: &io::Error) -> Failure {
 }
 
 fn open_part(package: &File, spec: &ImageSpec, name: &str) -> io::Result<File> {
-    let path = Path::new(IMAGES).join(spec.source.key()).join(name);
+    let path = Path::new(IMAGES_DIRECTORY).join(spec.source.key()).join(name);
     Ok(open_below(package, &path, OFlags::NONBLOCK)?)
 }
 

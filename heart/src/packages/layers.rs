@@ -15,7 +15,7 @@ use host::{create_private_directory, remove_if_present};
 
 use crate::machine::disk_usage::disk_fill;
 
-/// The most bytes of all applications' layers: those of two of the largest releases.
+/// The size limit for the layers of all applications: enough for two releases of the maximum size.
 const MAX_BYTES: u64 = 2 * IMAGES_MAX_BYTES;
 
 /// The layers take at most one in this many bytes of the disk, because losing them only costs time.

@@ -27,14 +27,14 @@ use crate::machine::directories::{Directories, WorkDirectory};
 const DIGEST_CHARACTERS: usize = 16;
 
 /// The number of locks, so that trees of different versions can usually be created at the same time.
-const LOCKS: usize = 16;
+const LOCK_COUNT: usize = 16;
 
 /// The trees of a heart.
 #[derive(Debug)]
 pub(crate) struct Trees {
     directories: Directories,
     /// Held while creating a tree. Other instances of the same version wait for it.
-    create_locks: [Mutex<()>; LOCKS],
+    create_locks: [Mutex<()>; LOCK_COUNT],
     /// Held while changing or reading the links to trees.
     links: Mutex<()>,
 }
@@ -75,7 +75,7 @@ impl Trees {
         };
         link().map_err(&disk)?;
 
-        let lock_index = usize::try_from(version.0).unwrap_or_default() % LOCKS;
+        let lock_index = usize::try_from(version.0).unwrap_or_default() % LOCK_COUNT;
         let _guard = self.create_locks[lock_index].lock();
         let tree = self.directories.trees().join(&name);
         if tree.is_dir() {
@@ -93,8 +93,8 @@ impl Trees {
         let mut unneeded = Vec::new();
         {
             let _links_guard = self.links.lock();
-            let needed = self.needed()?;
-            for name in names(&self.directories.trees())? {
+            let needed = self.linked_tree_names()?;
+            for name in list_names(&self.directories.trees())? {
                 let tree = self.directories.trees().join(&name);
                 let is_complete = tree.extension().is_none();
                 if is_complete && !needed.contains(&name) {
@@ -112,7 +112,7 @@ impl Trees {
 
     /// Removes the incomplete trees of a killed heart, then those that no instance uses.
     pub(crate) fn clean_up(&self) -> io::Result<()> {
-        for name in names(&self.directories.trees())? {
+        for name in list_names(&self.directories.trees())? {
             let path = self.directories.trees().join(name);
             if path.extension().is_some() {
                 remove_if_present(&path)?;
@@ -122,8 +122,8 @@ impl Trees {
     }
 
     /// The names of the trees that instances link to.
-    fn needed(&self) -> io::Result<BTreeSet<OsString>> {
-        let instances = names(&self.directories.instances())?;
+    fn linked_tree_names(&self) -> io::Result<BTreeSet<OsString>> {
+        let instances = list_names(&self.directories.instances())?;
         let links = instances.into_iter().filter_map(|name| {
             let directory = WorkDirectory::at(self.directories.instances().join(name));
             fs::read_link(directory.tree()).ok()
@@ -133,7 +133,7 @@ impl Trees {
 }
 
 /// The names in a directory; none if it does not exist.
-fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+fn list_names(directory: &Path) -> io::Result<Vec<OsString>> {
     match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.file_name())).collect(),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     fn remaining(trees: &Trees) -> Vec<PathBuf> {
-        names(&trees.directories.trees()).unwrap().into_iter().map(PathBuf::from).collect()
+        list_names(&trees.directories.trees()).unwrap().into_iter().map(PathBuf::from).collect()
     }
 
     #[test]

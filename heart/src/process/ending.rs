@@ -37,7 +37,7 @@ const USER_SWITCHES: [&str; 10] = [
 ];
 
 /// The kernel's errors for an ID that does not exist, and for `setgroups` without root.
-const REFUSALS: [&str; 2] = ["invalid argument", "operation not permitted"];
+const REFUSAL_MESSAGES: [&str; 2] = ["invalid argument", "operation not permitted"];
 
 /// How a run ended.
 #[derive(Debug)]
@@ -46,17 +46,17 @@ pub(crate) struct End {
     pub(crate) description: String,
     /// The end of its output.
     pub(crate) output_tail: String,
-    /// When it ended; if its shim recorded nothing, the time of reading.
+    /// When the run ended. If the shim recorded nothing, this is the time when the records were read.
     at: Timestamp,
     /// True if it was asked to end.
     pub(crate) stop_requested: bool,
     /// True if it exited with code 0 by itself.
     pub(crate) has_succeeded: bool,
-    /// True if its shim ended it because no pacemaker had responded for too long.
+    /// True if the shim ended the run because no pacemaker had responded for too long.
     pub(crate) was_cut_off: bool,
     /// True if its shim was killed too, as in a power cut: the process did not crash.
     pub(crate) was_lost: bool,
-    /// True if the agent ended it, because its application used the most memory.
+    /// True if the agent ended the run because its application used the most memory.
     pub(crate) was_evicted: bool,
     /// True if the end is already in the instance's log.
     pub(crate) is_logged: bool,
@@ -237,7 +237,7 @@ pub(super) fn missing_users(sandbox: Option<&Sandbox>, output: &str) -> Option<&
 fn shows_user_switch(output: &str) -> bool {
     output.to_lowercase().lines().any(|line| {
         let is_in_line = |word: &&str| line.contains(word);
-        USER_SWITCHES.iter().any(is_in_line) && REFUSALS.iter().any(is_in_line)
+        USER_SWITCHES.iter().any(is_in_line) && REFUSAL_MESSAGES.iter().any(is_in_line)
     })
 }
 

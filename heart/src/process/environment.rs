@@ -13,16 +13,16 @@ use super::shim::{METADATA_VARIABLE, Secrets};
 use crate::machine::directories::WorkDirectory;
 
 /// The default `PATH`.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The default `LANG`: text is UTF-8, and messages are not translated.
-const LANG: &str = "C.UTF-8";
+const DEFAULT_LANG: &str = "C.UTF-8";
 
 /// Where Debian, Red Hat and SUSE keep the certificate authorities.
 const CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 /// Variables that applications cannot set.
-const RESERVED: [&str; 9] = [
+const RESERVED_VARIABLES: [&str; 9] = [
     "PM_PORT",
     "PM_METADATA",
     "PM_SERVICES",
@@ -128,8 +128,8 @@ pub(crate) fn secrets_of(assigned: &AssignedInstance) -> Secrets {
 /// The variables of a plain machine.
 pub(crate) fn machine(paths: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = BTreeMap::from([
-        ("PATH".to_owned(), PATH.to_owned()),
-        ("LANG".to_owned(), LANG.to_owned()),
+        ("PATH".to_owned(), DEFAULT_PATH.to_owned()),
+        ("LANG".to_owned(), DEFAULT_LANG.to_owned()),
         ("HOME".to_owned(), paths.home.to_string_lossy().into_owned()),
         ("TMPDIR".to_owned(), paths.temporary.to_string_lossy().into_owned()),
     ]);
@@ -145,7 +145,7 @@ pub(crate) fn machine(paths: &ProcessPaths) -> BTreeMap<String, String> {
 
 fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = machine(paths);
-    let allowed = application.iter().filter(|(name, _)| !RESERVED.contains(&name.as_str()));
+    let allowed = application.iter().filter(|(name, _)| !RESERVED_VARIABLES.contains(&name.as_str()));
     environment.extend(allowed.map(|(name, value)| (name.clone(), value.clone())));
     environment
 }

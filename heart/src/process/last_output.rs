@@ -22,7 +22,7 @@ const END_BYTES: u64 = 64 << 10;
 const LINE_MAX_BYTES: usize = OUTPUT_TAIL_MAX_BYTES / 2;
 
 /// Replaces the middle of a long line.
-const OMITTED: &str = " […] ";
+const OMISSION_MARK: &str = " […] ";
 
 /// Between two lines that are not text, a fragment up to this length is not text either: its bytes look like letters
 /// by chance.
@@ -54,7 +54,7 @@ fn read(log_directory: &Path, start: u64) -> io::Result<String> {
         output.extend_from_slice(&rest);
     } else {
         output.truncate(complete_utf8_len(&output));
-        output.extend_from_slice(OMITTED.as_bytes());
+        output.extend_from_slice(OMISSION_MARK.as_bytes());
         output.extend(rest.into_iter().skip_while(|byte| is_continuation(*byte)));
     }
     Ok(last_screen(&output))
@@ -103,8 +103,8 @@ fn last_screen(output: &[u8]) -> String {
 fn shorten(mut line: String) -> String {
     if line.len() > LINE_MAX_BYTES {
         let head = line.floor_char_boundary(LINE_MAX_BYTES * 2 / 3);
-        let tail = line.ceil_char_boundary(line.len() - LINE_MAX_BYTES / 3 + OMITTED.len());
-        line.replace_range(head..tail, OMITTED);
+        let tail = line.ceil_char_boundary(line.len() - LINE_MAX_BYTES / 3 + OMISSION_MARK.len());
+        line.replace_range(head..tail, OMISSION_MARK);
     }
     line
 }
@@ -164,7 +164,7 @@ mod tests {
 
                 assert!(tail.contains("{\"fatal\": \"no database\""), "{tail}");
                 assert!(tail.contains("at f \"}\n"), "{tail}");
-                assert!(tail.contains(OMITTED), "{tail}");
+                assert!(tail.contains(OMISSION_MARK), "{tail}");
                 assert_eq!(tail.ends_with("\nbye\n"), end.ends_with("bye\n"));
             }
         }

@@ -31,7 +31,7 @@ use crate::sandbox::{Mount, SCRIPT, Sandbox};
 pub(crate) const STARTUP_TIMEOUT: Span = Span::seconds(600);
 
 /// How long a canceled script may take to end.
-const GRACE: Span = Span::seconds(2);
+const GRACE_PERIOD: Span = Span::seconds(2);
 
 /// How often to try to kill what commands left behind, up to ten seconds each time. A heart that shuts down waits for
 /// this.
@@ -118,7 +118,7 @@ impl Scripts<'_> {
         let process = runs.launch(specification, self.run_directory.clone()).await?;
 
         let interruption = tokio::select! {
-            () = self.ended(&process) => None,
+            () = self.wait_for_end(&process) => None,
             () = cancelled.cancelled() => {
                 Some(failure(FailureCode::Aborted, "the commands were canceled"))
             }
@@ -169,7 +169,7 @@ impl Scripts<'_> {
             streams: None,
             directory: self.directory.clone(),
             stop_signal: StopSignal::Term,
-            grace: GRACE,
+            grace: GRACE_PERIOD,
             log_directory: self.log_directory.clone(),
             log_limits: self.log_limits,
             lease: self.lease.clone(),
@@ -178,7 +178,7 @@ impl Scripts<'_> {
     }
 
     /// Waits until a script has ended. If its shim left no record, kills what is left.
-    async fn ended(&self, process: &ProcessRecord) {
+    async fn wait_for_end(&self, process: &ProcessRecord) {
         runs::wait(&process.shim).await;
         if !matches!(ExitRecord::read(&self.run_directory), Ok(Some(_))) {
             self.kill().await;
@@ -187,8 +187,8 @@ impl Scripts<'_> {
 
     async fn stop(&self, process: &ProcessRecord) {
         runs::request_stop(process);
-        let timeout = GRACE.duration() + crate::instances::local::KILL_MARGIN.duration();
-        if tokio::time::timeout(timeout, self.ended(process)).await.is_err() {
+        let timeout = GRACE_PERIOD.duration() + crate::instances::local::KILL_MARGIN.duration();
+        if tokio::time::timeout(timeout, self.wait_for_end(process)).await.is_err() {
             self.kill().await;
         }
     }

@@ -80,7 +80,7 @@ pub(crate) use tree::EXIT_TIMEOUT;
 /// Returns when the spawner has exited; in a shim, when everything in the application has ended. Fails if no record
 /// could be written, or if standard input is not a spawner's.
 pub fn main() -> ExitCode {
-    if std::env::args_os().nth(2).is_some_and(|word| word == frozen::GUARD) {
+    if std::env::args_os().nth(2).is_some_and(|word| word == frozen::GUARD_ARGUMENT) {
         frozen::guard();
         return ExitCode::SUCCESS;
     }

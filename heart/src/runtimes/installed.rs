@@ -23,7 +23,7 @@ const SLOW_LIMIT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The machine is searched on first use.
-static LAST_SEARCH: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
+static LAST_SEARCH: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modification_times())));
 
 /// False once the heart has found that it cannot build sandboxes.
 static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);
@@ -82,7 +82,7 @@ pub(super) fn versions(runtime: &str) -> Vec<Installed> {
 
 /// Searches the machine if its directories have changed or a program was slow, and returns true then. Blocks.
 pub fn search_again() -> bool {
-    let modified = modified();
+    let modified = modification_times();
     let last_search = LAST_SEARCH.lock().clone();
     if last_search.modified == modified && last_search.slow.is_empty() && last_search.has_sandboxes == has_sandboxes() {
         return false;
@@ -110,7 +110,7 @@ fn languages() -> impl Iterator<Item = (&'static str, &'static Language)> {
     })
 }
 
-fn modified() -> Vec<SystemTime> {
+fn modification_times() -> Vec<SystemTime> {
     // All languages share the directories of `PATH`.
     let paths: BTreeSet<PathBuf> = languages()
         .flat_map(|(_, language)| language.directories())

@@ -1,4 +1,4 @@
-//! Languages and servers of which a machine may have several versions: finds them, and puts one first in a `PATH`.
+//! Finds the installed versions of a language or a server, and puts the chosen version first in `PATH`.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,7 +114,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// What a manifest requests by default.
+/// The version that a manifest requests by default.
 const LATEST: &str = common::manifest::runtime::LATEST;
 
 /// The newest version that matches the request. Whole numbers are compared: `3.1` does not match `3.11`.

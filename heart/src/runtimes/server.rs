@@ -44,7 +44,7 @@ pub use self::supervisor::force::LeasedPrimary;
 /// The argument that makes the server listen only on this machine.
 pub(crate) const LOCAL: &str = "local";
 /// The variable with the administrator's password.
-const PASSWORD: &str = "SERVER_PASSWORD";
+const PASSWORD_VARIABLE: &str = "SERVER_PASSWORD";
 /// The name of the data directory, as in the core.
 const DATA: &str = "data";
 /// A server may cache data in this fraction of the machine's memory, within these bounds. It is small, because each
@@ -117,7 +117,7 @@ fn start() -> io::Result<()> {
 
 /// Replaces this process with a server.
 fn execute(mut command: Command) -> io::Result<()> {
-    let error = command.env_remove(PASSWORD).env_remove("PM_SERVICES").exec();
+    let error = command.env_remove(PASSWORD_VARIABLE).env_remove("PM_SERVICES").exec();
     let program = command.get_program().display().to_string();
     Err(io::Error::new(error.kind(), format!("{program}: {error}")))
 }
@@ -148,7 +148,7 @@ impl ServerSettings {
             data: data.into(),
             port,
             is_local,
-            password: Secret::new(variable(PASSWORD)?),
+            password: Secret::new(variable(PASSWORD_VARIABLE)?),
             memory: (total_memory / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
         })
     }
@@ -180,7 +180,7 @@ fn input(text: &str) -> io::Result<Stdio> {
 fn run(command: &mut Command) -> io::Result<()> {
     let name = command.get_program().display().to_string();
     let ended = command
-        .env_remove(PASSWORD)
+        .env_remove(PASSWORD_VARIABLE)
         .output()
         .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
     if ended.status.success() {

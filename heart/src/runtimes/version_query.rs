@@ -15,7 +15,7 @@ use libc::SIGKILL;
 use parking_lot::{Condvar, Mutex};
 
 /// The queries of searches that are not complete yet, by program.
-static PENDING: Mutex<BTreeMap<PathBuf, Arc<VersionQuery>>> = Mutex::new(BTreeMap::new());
+static PENDING_QUERIES: Mutex<BTreeMap<PathBuf, Arc<VersionQuery>>> = Mutex::new(BTreeMap::new());
 
 /// One run of a program that prints its version.
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(super) struct VersionQuery {
 impl VersionQuery {
     /// Starts the program, unless an earlier query is pending.
     pub(super) fn start(program: &Path, flag: &str) -> Arc<Self> {
-        let mut pending = PENDING.lock();
+        let mut pending = PENDING_QUERIES.lock();
         Arc::clone(pending.entry(program.to_owned()).or_insert_with(|| {
             let mut command = Command::new(program);
             command.arg(flag).stdin(Stdio::null());
@@ -45,7 +45,7 @@ impl VersionQuery {
 
     /// Makes the next search start the program again.
     pub(super) fn forget(program: &Path) {
-        PENDING.lock().remove(program);
+        PENDING_QUERIES.lock().remove(program);
     }
 
     /// The output, which is empty for a broken program. None if the machine lacked the time or the memory for it.

@@ -9,11 +9,11 @@ use rustix::process::geteuid;
 
 use crate::machine::tools::run_tool;
 
-const NAME: &str = "paasmaker-sandbox";
+const PROFILE_NAME: &str = "paasmaker-sandbox";
 
 /// `file` includes executing any program in the same profile. The ABI is fixed, so that rules which later kernels add,
 /// such as those for user namespaces, do not apply.
-const RULES: &str = "flags=(attach_disconnected, mediate_deleted) {
+const PROFILE_RULES: &str = "flags=(attach_disconnected, mediate_deleted) {
     capability, network, file, mount, remount, umount, pivot_root, signal, ptrace, unix, dbus,
 }";
 
@@ -26,12 +26,12 @@ pub(crate) fn load_profile() -> io::Result<()> {
         return Ok(());
     }
 
-    let profile = format!("abi <abi/3.0>,\nprofile {NAME} {RULES}\n");
+    let profile = format!("abi <abi/3.0>,\nprofile {PROFILE_NAME} {PROFILE_RULES}\n");
     run_tool("apparmor_parser", &["--replace", "--skip-cache"], &profile).map(drop)
 }
 
 /// Makes the next program that the calling process executes run in the profile.
 pub(super) fn enter_at_exec() {
     // This fails if AppArmor is off, or if the profile was not loaded. The node reports the second case.
-    fs::write("/proc/self/attr/apparmor/exec", format!("exec {NAME}")).ok();
+    fs::write("/proc/self/attr/apparmor/exec", format!("exec {PROFILE_NAME}")).ok();
 }

@@ -16,12 +16,12 @@ use super::{Files, NODE_SETTINGS, Sandbox, descriptor_path, open_below, read_onl
 pub(crate) const APT_LAYER: &str = ".pm-apt";
 
 /// The parts of the node that `apt-get` and the scripts of packages need. Only changes to the first two are kept.
-const SYSTEM: [&str; 6] = ["usr", "etc", "var/lib/dpkg", "var/lib/ucf", "var/lib/php", "var/cache/debconf"];
+const SYSTEM_DIRECTORIES: [&str; 6] = ["usr", "etc", "var/lib/dpkg", "var/lib/ucf", "var/lib/php", "var/cache/debconf"];
 
 impl Sandbox {
     /// Mounts the node's system as if the sandbox's users owned it, with a layer for changes above it.
     pub(super) fn mount_system(&self, site: &Path, changes: &Path, users: &File) -> io::Result<()> {
-        for part in SYSTEM.into_iter().filter(|part| Path::new("/").join(part).is_dir()) {
+        for part in SYSTEM_DIRECTORIES.into_iter().filter(|part| Path::new("/").join(part).is_dir()) {
             let [lower, upper, work] = ["lower", "upper", "work"].map(|kind| changes.join(kind).join(part));
             for directory in [&lower, &upper, &work, &site.join(part)] {
                 fs::create_dir_all(directory)?;

@@ -21,7 +21,7 @@ use crate::machine::directories::LAYER_FILES;
 pub(crate) const NEW_ROOT: &str = "house";
 
 /// The name of every application's user in the sandbox.
-const USER: &str = "app";
+const USER_NAME: &str = "app";
 
 /// Harmless devices that programs expect in `/dev`.
 const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "tty"];
@@ -72,7 +72,7 @@ impl Sandbox {
             mount_writable(mount, &new_root).map_err(with_context(&mount.inside.to_string_lossy()))?;
         }
         self.hide(&new_root)?;
-        show_processes(&new_root)?;
+        mount_proc(&new_root)?;
 
         if let Some(kept_mounts) = &self.kept {
             kept_mounts.mount(&under_root(&new_root, &self.home))?;
@@ -119,8 +119,8 @@ impl Sandbox {
         let group = self.user.unwrap_or_else(|| getegid().as_raw());
         let home = self.home.display();
         let account_lines = [
-            ("passwd", format!("{USER}:x:{user}:{group}:{USER}:{home}:/bin/sh\n")),
-            ("group", format!("{USER}:x:{group}:\n")),
+            ("passwd", format!("{USER_NAME}:x:{user}:{group}:{USER_NAME}:{home}:/bin/sh\n")),
+            ("group", format!("{USER_NAME}:x:{group}:\n")),
         ];
 
         let etc = new_root.join("etc");
@@ -188,7 +188,7 @@ impl Sandbox {
 }
 
 /// Mounts `/proc` for the PID namespace of the calling process.
-pub(super) fn show_processes(new_root: &Path) -> io::Result<()> {
+pub(super) fn mount_proc(new_root: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     attach(None, &new_root.join("proc"), Some("proc"), flags, None).map_err(with_context("/proc"))
 }

@@ -21,10 +21,10 @@ use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
 
 use super::priority::{Priority, enabled_controllers};
-use crate::machine::control_groups::{ACCOUNTING, CONTROLLERS, field, number, used_memory};
+use crate::machine::control_groups::{ACCOUNTING_CONTROLLER, CONTROLLERS, field, read_u64, used_memory};
 
 /// The period over which a share of the processors is measured, in microseconds.
-const PERIOD: u64 = 100_000;
+const CPU_PERIOD: u64 = 100_000;
 /// The largest distance of a group from its memory limit when the kernel refuses it more: one huge page.
 const ALLOCATION_MAX: u64 = 2 << 20;
 /// How long a new group may be empty before its first process starts.
@@ -186,13 +186,13 @@ impl Group {
 
     /// The processor time that its processes have used, in microseconds.
     pub(crate) fn processor_time(&self) -> Option<u64> {
-        let path = self.path(ACCOUNTING)?;
+        let path = self.path(ACCOUNTING_CONTROLLER)?;
         if version(&self.places) == 2 {
             let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
             return Some(field(&text, "usage_usec"));
         }
 
-        let nanoseconds = number(&path.join("cpuacct.usage"))?;
+        let nanoseconds = read_u64(&path.join("cpuacct.usage"))?;
         Some(nanoseconds / 1000)
     }
 
@@ -210,7 +210,7 @@ impl Group {
         } else {
             // Version 1 has no such event, and newer kernels leave `failcnt` at zero.
             let was_full = |prefix: &str| {
-                let bytes = |name| number(&self.path("memory")?.join(format!("{prefix}.{name}")));
+                let bytes = |name| read_u64(&self.path("memory")?.join(format!("{prefix}.{name}")));
                 let peak = bytes("max_usage_in_bytes").zip(bytes("limit_in_bytes"));
                 peak.is_some_and(|(peak, limit)| peak.saturating_add(ALLOCATION_MAX) >= limit)
             };
@@ -258,7 +258,7 @@ struct Setting {
 fn settings(version: u32, limits: &Limits) -> Vec<Setting> {
     let mut settings = Vec::new();
     let mut set = |controller, name, value| settings.push(Setting { controller, name, value });
-    let quota = |milli: u32| u64::from(milli) * PERIOD / 1000;
+    let quota = |milli: u32| u64::from(milli) * CPU_PERIOD / 1000;
     let Limits {
         memory,
         cpu_milli,
@@ -273,7 +273,7 @@ fn settings(version: u32, limits: &Limits) -> Vec<Setting> {
             set("memory", "memory.swap.max", "0".to_owned());
         }
         if let Some(milli) = cpu_milli {
-            set("cpu", "cpu.max", format!("{} {PERIOD}", quota(milli)));
+            set("cpu", "cpu.max", format!("{} {CPU_PERIOD}", quota(milli)));
         }
     } else {
         if let Some(bytes) = memory {
@@ -281,7 +281,7 @@ fn settings(version: u32, limits: &Limits) -> Vec<Setting> {
             set("memory", "memory.memsw.limit_in_bytes", bytes.to_string());
         }
         if let Some(milli) = cpu_milli {
-            set("cpu", "cpu.cfs_period_us", PERIOD.to_string());
+            set("cpu", "cpu.cfs_period_us", CPU_PERIOD.to_string());
             set("cpu", "cpu.cfs_quota_us", quota(milli).to_string());
         }
     }

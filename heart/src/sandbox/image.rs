@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat, openat2, unlinkat}
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::build::{bind, make_devices, mount_writable, open_or_create, show_processes, switch_root, under_root};
+use super::build::{bind, make_devices, mount_writable, open_or_create, mount_proc, switch_root, under_root};
 use super::{Sandbox, open_below, read_only, with_context};
 
 /// The directory in which the volumes of single files are mounted.
@@ -47,11 +47,11 @@ pub struct ImageRoot {
 /// A volume of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeMount {
-    /// The directory of the service that stores it.
+    /// The directory of the service that stores the volume.
     pub store: PathBuf,
-    /// Its name there.
+    /// The name of the volume in that directory.
     pub name: String,
-    /// Its path in the sandbox.
+    /// The path in the sandbox.
     pub inside: PathBuf,
     /// The path that becomes a link to the volume's file of the same name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,9 +71,9 @@ impl VolumeMount {
 /// A file or a directory of a sandbox that is not part of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileMount {
-    /// Its path on the node; none for what the image has at the same path.
+    /// The path on the node; none for what the image has at the same path.
     pub outside: Option<PathBuf>,
-    /// Its path in the sandbox.
+    /// The path in the sandbox.
     pub inside: PathBuf,
 }
 
@@ -116,7 +116,7 @@ impl Sandbox {
         self.mount_kernel_fs(site)?;
         read_only::apply(&site.join("sys")).map_err(with_context("/sys"))?;
         make_devices(&site.join("dev"))?;
-        show_processes(site)?;
+        mount_proc(site)?;
         switch_root(site).map_err(with_context("the root directory"))
     }
 

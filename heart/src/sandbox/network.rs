@@ -33,7 +33,7 @@ pub struct Network {
     /// The directory of the instance, with its `hosts` and the socket of its forwarder.
     #[serde(default)]
     pub directory: PathBuf,
-    /// Its limits in an isolated cluster.
+    /// The limits of the network in an isolated cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confined: Option<Confined>,
 }
@@ -54,7 +54,7 @@ pub struct Confined {
 /// A name inside of a sandbox's network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerListener {
-    /// Its address in the sandbox's `/etc/hosts`.
+    /// The address that the name has in the sandbox's `/etc/hosts`.
     pub address: Ipv4Addr,
     /// True if the program listens on the same port. Linux would not let both listen, so nftables is required.
     pub is_redirected: bool,

@@ -29,21 +29,21 @@ struct Attributes {
 }
 
 /// `FS_IOC_FSGETXATTR`.
-const GET: u32 = opcode::read::<Attributes>(b'X', 31);
+const GET_ATTRIBUTES: u32 = opcode::read::<Attributes>(b'X', 31);
 /// `FS_IOC_FSSETXATTR`.
-const SET: u32 = opcode::write::<Attributes>(b'X', 32);
+const SET_ATTRIBUTES: u32 = opcode::write::<Attributes>(b'X', 32);
 /// `FS_XFLAG_PROJINHERIT`: new files belong to the project of their directory.
-const INHERITED: u32 = 0x200;
+const INHERIT_PROJECT_FLAG: u32 = 0x200;
 /// `PRJQUOTA`.
 const BY_PROJECT: libc::c_int = 2;
 /// The unit of a limit.
-const BLOCK: u64 = 1024;
+const BLOCK_BYTES: u64 = 1024;
 /// How much may be written beyond a limit, so that the measurement sees that it was exceeded.
-const SLACK: u64 = 1 << 20;
-/// The first number of our projects, far above those of administrators, which start at one.
-const PROJECTS: u32 = 1 << 31;
+const SLACK_BYTES: u64 = 1 << 20;
+/// Our first project number. It is far above the numbers that administrators use, which start at 1.
+const FIRST_PROJECT: u32 = 1 << 31;
 /// The file in the heart's directory that counts its projects.
-const COUNTER: &str = "projects";
+const COUNTER_FILE: &str = "projects";
 
 /// True if the file system of this empty directory supports project quotas.
 pub(crate) fn is_supported(heart: &Path, directory: &Path) -> io::Result<bool> {
@@ -76,7 +76,7 @@ pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u
     };
     let first = File::open(first)?;
     let project = match attributes_of(&first)?.project {
-        project @ PROJECTS.. => project,
+        project @ FIRST_PROJECT.. => project,
         _ => new_project(heart, &first).map_err(with_context("the number of its quota"))?,
     };
 
@@ -93,13 +93,13 @@ pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u
         }
 
         attributes.project = project;
-        attributes.flags |= INHERITED;
+        attributes.flags |= INHERIT_PROJECT_FLAG;
         // SAFETY: this request reads exactly this structure.
-        unsafe { ioctl(&directory, Setter::<SET, Attributes>::new(attributes)) }
+        unsafe { ioctl(&directory, Setter::<SET_ATTRIBUTES, Attributes>::new(attributes)) }
             .map_err(with_context("the project of its files"))?;
     }
 
-    let blocks = limit.map_or(0, |limit| limit.saturating_add(SLACK).div_ceil(BLOCK));
+    let blocks = limit.map_or(0, |limit| limit.saturating_add(SLACK_BYTES).div_ceil(BLOCK_BYTES));
     let mut quota = no_quota();
     quota.dqb_bhardlimit = blocks;
     quota.dqb_valid = libc::QIF_BLIMITS;
@@ -108,7 +108,7 @@ pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u
 
 fn attributes_of(directory: &File) -> io::Result<Attributes> {
     // SAFETY: this request fills exactly this structure.
-    Ok(unsafe { ioctl(directory, Getter::<GET, Attributes>::new()) }?)
+    Ok(unsafe { ioctl(directory, Getter::<GET_ATTRIBUTES, Attributes>::new()) }?)
 }
 
 /// The next project without files on the file system of `directory`.
@@ -116,7 +116,7 @@ fn attributes_of(directory: &File) -> io::Result<Attributes> {
 /// Projects with files are skipped, because earlier versions derived numbers from inodes. So the counter need not be
 /// flushed either.
 fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
-    let counter = host::write_in_place().read(true).open(heart.join(COUNTER))?;
+    let counter = host::write_in_place().read(true).open(heart.join(COUNTER_FILE))?;
     // Shims start at the same time.
     flock(&counter, FlockOperation::LockExclusive)?;
 
@@ -126,7 +126,7 @@ fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
 
     loop {
         // The largest number is not a valid project.
-        project = (project.saturating_add(1) % u32::MAX) | PROJECTS;
+        project = (project.saturating_add(1) % u32::MAX) | FIRST_PROJECT;
         let mut quota = no_quota();
         match quotactl(directory, libc::Q_GETQUOTA, project, &mut quota) {
             Ok(()) if quota.dqb_curinodes > 0 => {}

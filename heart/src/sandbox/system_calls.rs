@@ -12,12 +12,12 @@ use seccompiler::{
 };
 
 /// The number of the newest call that is allowed: `removexattrat` of Linux 6.13. It is the same on all processors.
-const NEWEST: i64 = 466;
+const NEWEST_ALLOWED_CALL: i64 = 466;
 /// The number of `quotactl_fd`, which the C library's list lacks for some targets.
 const QUOTACTL_FD: i64 = 443;
 
 /// The calls that no application may make.
-const REFUSED: [i64; 28] = [
+const REFUSED_CALLS: [i64; 28] = [
     libc::SYS_add_key,
     libc::SYS_keyctl,
     libc::SYS_request_key,
@@ -83,7 +83,7 @@ impl CallFilter {
     /// are killed.
     pub(super) fn install(self) -> io::Result<()> {
         let error = |number: i32| SeccompAction::Errno(number.unsigned_abs());
-        let refused = self.refused().map_err(io::Error::other)?;
+        let refused = self.refusal_rules().map_err(io::Error::other)?;
         install(self.known(), error(libc::ENOSYS), SeccompAction::Allow)?;
         install(refused, SeccompAction::Allow, error(libc::EPERM))
     }
@@ -91,16 +91,16 @@ impl CallFilter {
     fn known(self) -> Rules {
         // A filter cannot read the flags of `clone3`. C libraries use `clone` if it is missing.
         let is_hidden = |call: &i64| self == Self::Application && *call == libc::SYS_clone3;
-        without_conditions((0..=NEWEST).filter(|call| !is_hidden(call)))
+        without_conditions((0..=NEWEST_ALLOWED_CALL).filter(|call| !is_hidden(call)))
     }
 
-    fn refused(self) -> Result<Rules, seccompiler::BackendError> {
+    fn refusal_rules(self) -> Result<Rules, seccompiler::BackendError> {
         let first_argument = |comparison, value: libc::c_int| {
             let value = value.unsigned_abs().into();
             SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, comparison, value)?])
         };
 
-        let mut rules = without_conditions(REFUSED);
+        let mut rules = without_conditions(REFUSED_CALLS);
         let families = REFUSED_FAMILIES.map(|family| first_argument(SeccompCmpOp::Eq, family));
         rules.insert(libc::SYS_socket, families.into_iter().collect::<Result<_, _>>()?);
 

@@ -22,10 +22,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) const FIRST_OFFSET: u32 = 1 << 31;
 
 /// The IDs in a range.
-const RANGE: u32 = 1 << 16;
+const IDS_PER_RANGE: u32 = 1 << 16;
 
 /// The number of ranges. Applications whose numbers differ by this share one, but still see nothing of each other.
-const RANGES: u64 = 32_767;
+const RANGE_COUNT: u64 = 32_767;
 
 /// The rights of root in an image: Docker's, without those for raw sockets, devices and file capabilities.
 const CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
@@ -41,8 +41,8 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
 
 /// The IDs on the node of an application whose ordinary user is `root`.
 pub(crate) fn owners(application: ApplicationId, root: u32) -> Owners {
-    let number = u32::try_from(application.0 % RANGES).unwrap_or_default();
-    Owners { root, offset: FIRST_OFFSET + number * RANGE }
+    let number = u32::try_from(application.0 % RANGE_COUNT).unwrap_or_default();
+    Owners { root, offset: FIRST_OFFSET + number * IDS_PER_RANGE }
 }
 
 /// The users of a sandbox.
@@ -52,9 +52,9 @@ pub struct UserRange {
     pub on_node: Option<(u32, u32)>,
     /// The user as whom the program starts.
     pub user: u32,
-    /// Its group.
+    /// The user's primary group.
     pub group: u32,
-    /// Its other groups.
+    /// The user's other groups.
     pub groups: Vec<u32>,
     /// True for a builder, which has all rights in the namespace, and mounts in a copy of the sandbox's mounts.
     pub may_mount: bool,
@@ -79,7 +79,7 @@ impl UserRange {
     /// Gives the range to the new user namespace of a process.
     pub(crate) fn map(&self, pid: u32) -> io::Result<()> {
         let (root, offset) = self.on_node.ok_or(io::ErrorKind::InvalidInput)?;
-        let map = format!("0 {root} 1\n1 {} {}\n", offset + 1, RANGE - 1);
+        let map = format!("0 {root} 1\n1 {} {}\n", offset + 1, IDS_PER_RANGE - 1);
         fs::write(format!("/proc/{pid}/uid_map"), &map)?;
         fs::write(format!("/proc/{pid}/gid_map"), &map)
     }

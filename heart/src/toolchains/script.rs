@@ -36,7 +36,7 @@ pub(crate) const LIST_TIMEOUT: Span = Span::seconds(300);
 /// The time limit for an installation: the largest has 250 MB.
 const INSTALL_TIMEOUT: Span = Span::seconds(1_200);
 /// The file to which the script writes the versions.
-const VERSIONS: &str = "versions";
+const VERSIONS_FILE: &str = "versions";
 /// The variables of the agent that the script gets too.
 const AGENT_VARIABLES: [&str; 8] = [
     "DEBIAN_CHECK_VALID_UNTIL",
@@ -78,7 +78,7 @@ impl OriginScript<'_> {
 
         let call = match version {
             Some(_) => "install_version \"$@\"\nchmod -R a+rX,go-w \"$PREFIX\"".to_owned(),
-            None => format!("list_versions \"$@\" > {HOME}/{VERSIONS}"),
+            None => format!("list_versions \"$@\" > {HOME}/{VERSIONS_FILE}"),
         };
         ShellScript { commands: vec![source.to_owned(), call] }
     }
@@ -185,7 +185,7 @@ impl OriginScript<'_> {
 
     /// The releases that the script has listed.
     pub(crate) fn listed_versions(&self) -> Result<Vec<Vec<u32>>, Failure> {
-        let text = read_without_links(&self.files().code().join(VERSIONS))
+        let text = read_without_links(&self.files().code().join(VERSIONS_FILE))
             .map_err(|error| failure_of(FailureCode::Disk, &error))?;
         Ok(text.lines().filter_map(range::release).collect())
     }

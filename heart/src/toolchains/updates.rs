@@ -15,7 +15,7 @@ use crate::config::ToolchainChannel;
 use crate::instances::execute::Executor;
 
 /// The time between two checks. Fixes for languages appear about once a month.
-const INTERVAL: Interval = Interval::new("tool_updates", Duration::from_hours(24));
+const CHECK_INTERVAL: Interval = Interval::new("tool_updates", Duration::from_hours(24));
 /// The time before the first check, so that it does not compete with the instances after a reboot.
 const FIRST_DELAY: Duration = Duration::from_mins(15);
 
@@ -28,8 +28,8 @@ pub(crate) fn watch_updates(executor: &Executor, assignments: Assignments) -> wa
 
     let heart = executor.clone();
     executor.spawn(async move {
-        let first_check = Instant::now() + FIRST_DELAY.min(INTERVAL.get());
-        let mut ticker = tokio::time::interval_at(first_check, INTERVAL.get());
+        let first_check = Instant::now() + FIRST_DELAY.min(CHECK_INTERVAL.get());
+        let mut ticker = tokio::time::interval_at(first_check, CHECK_INTERVAL.get());
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
         while heart.shutdown.run_until_cancelled(ticker.tick()).await.is_some() {

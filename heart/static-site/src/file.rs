@@ -16,10 +16,10 @@ use super::{Site, rules, secret};
 
 /// The names of the file that tells the platform how to run the project. Other private files have names that begin
 /// with a dot.
-const MANIFESTS: [&str; 2] = ["manifest.yml", "manifest.yaml"];
+const MANIFEST_FILES: [&str; 2] = ["manifest.yml", "manifest.yaml"];
 
 /// How many tags to cache. If a site has more files, some are computed again.
-const TAGS: usize = 4096;
+const CACHED_TAGS_MAX: usize = 4096;
 
 /// The largest file to hash completely. Larger files would delay all other requests.
 const HASHED_MAX_BYTES: u64 = 4 << 20;
@@ -28,7 +28,7 @@ const HASHED_MAX_BYTES: u64 = 4 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// How many evenly spaced pieces of a large file to hash.
-const CHUNKS: u64 = 16;
+const HASHED_CHUNK_COUNT: u64 = 16;
 
 /// The largest file with rules: more than anyone writes by hand.
 const TEXT_MAX_BYTES: u64 = 1 << 20;
@@ -119,7 +119,7 @@ impl Root {
 
     /// Opens `relative`. Links that lead out of the project, pipes and devices are treated as missing.
     pub(super) fn find(&mut self, relative: &str) -> SitePath {
-        let is_manifest = self.subpath.as_os_str().is_empty() && MANIFESTS.contains(&relative);
+        let is_manifest = self.subpath.as_os_str().is_empty() && MANIFEST_FILES.contains(&relative);
         if is_manifest || rules::FILES.contains(&relative) {
             return SitePath::Nothing;
         }
@@ -225,7 +225,7 @@ impl Root {
         let tag = format!("\"{}\"", &digest.as_str()[..TAG_CHARACTERS]);
         let tag = (!secret::is_manifest(file, version.size)?).then_some(tag);
 
-        if self.tags.len() >= TAGS {
+        if self.tags.len() >= CACHED_TAGS_MAX {
             self.tags.clear();
         }
         self.tags.insert(relative.to_owned(), (version, tag.clone()));
@@ -247,8 +247,8 @@ impl Root {
 
         let mut chunk = vec![0; CHUNK_BYTES];
         let last_offset = size - CHUNK_BYTES as u64;
-        for number in 0..CHUNKS {
-            file.read_exact_at(&mut chunk, last_offset * number / (CHUNKS - 1))?;
+        for number in 0..HASHED_CHUNK_COUNT {
+            file.read_exact_at(&mut chunk, last_offset * number / (HASHED_CHUNK_COUNT - 1))?;
             hasher.update(&chunk);
         }
         Ok(())

@@ -58,7 +58,7 @@ pub use access::unsupported_rules;
 pub use mounts::mount_arguments;
 
 /// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
-const CONNECTIONS: usize = 1024;
+const CONNECTIONS_MAX: usize = 1024;
 
 /// How long the head of a request may take, and when an idle connection is closed. This is longer than routers keep
 /// connections in their pool, so that the router closes them first.
@@ -302,7 +302,7 @@ impl Pages {
         }
 
         let path = RequestPath::parse(request.uri().path());
-        let mut response = self.content(request, client).await;
+        let mut response = self.serve_content(request, client).await;
         if let Some(path) = path {
             self.files.borrow().rules().add_headers_of_url(&path.names, response.headers_mut());
         }
@@ -314,7 +314,7 @@ impl Pages {
         response
     }
 
-    async fn content(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
+    async fn serve_content(&self, request: Request<Incoming>, client: IpAddr) -> Response<ResponseBody> {
         let visitor = Visitor::of(&request, client);
         let path = request.uri().path();
         let names = RequestPath::parse(path).map(|path| path.names);
@@ -348,7 +348,7 @@ impl Pages {
 
 async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: CancellationToken) {
     let graceful = GracefulShutdown::new();
-    let permits = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let next_connection = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");

@@ -27,7 +27,7 @@ use super::rules::RuleOutcome;
 use exchange::{Upload, exchange};
 pub(super) use pool::Pool;
 
-const INDEX: &str = "index.php";
+const INDEX_FILE: &str = "index.php";
 /// Tells PHP that a web server has chosen the script.
 const REDIRECT_STATUS: &str = "200";
 
@@ -41,7 +41,7 @@ pub(super) struct Php {
 /// The script that answers a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Script {
-    /// Its path relative to the document root.
+    /// The script's path, relative to the document root.
     pub(super) file: String,
     /// The rest of the request's path after the script.
     rest: String,
@@ -66,8 +66,8 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
 /// The script for a path; none for other files, and for missing files without a front controller.
 fn script(root: &Root, path: &str) -> Option<Script> {
     let front_controller = || {
-        let has_front = root.kind(INDEX) == Some(PathKind::File);
-        has_front.then(|| Script { file: INDEX.to_owned(), rest: String::new(), is_front: true })
+        let has_front = root.kind(INDEX_FILE) == Some(PathKind::File);
+        has_front.then(|| Script { file: INDEX_FILE.to_owned(), rest: String::new(), is_front: true })
     };
     let Some(path) = RequestPath::parse(path) else {
         // No file can have such a name, but an application may understand it. Hidden files stay hidden.
@@ -92,8 +92,8 @@ fn script(root: &Root, path: &str) -> Option<Script> {
         Some(PathKind::Directory) if !path.is_directory => return None,
         Some(PathKind::Directory) => {
             let index = match relative.as_str() {
-                "." => INDEX.to_owned(),
-                directory => format!("{directory}/{INDEX}"),
+                "." => INDEX_FILE.to_owned(),
+                directory => format!("{directory}/{INDEX_FILE}"),
             };
             if is_file(&index) {
                 return Some(Script { file: index, rest: String::new(), is_front: false });

@@ -24,7 +24,7 @@ use super::rules::{self, RuleOutcome, Rules};
 use super::visitor::Visitor;
 
 /// The file that is served for a directory.
-const INDEX: &str = "index.html";
+const INDEX_FILE: &str = "index.html";
 
 /// The file that is served, with status 404, for missing pages.
 const NOT_FOUND_PAGE: &str = "404.html";
@@ -169,7 +169,7 @@ fn find(root: &mut Root, path: &RequestPath) -> Option<Page> {
     };
 
     // The path of the root is `.`, which the site's rules would not match.
-    let index = format!("{relative}/{INDEX}");
+    let index = format!("{relative}/{INDEX_FILE}");
     let index = index.trim_start_matches("./").to_owned();
     // `/about` also refers to `about.html`, even if there is a directory `about`, because many sites link without the
     // extension.

@@ -302,7 +302,7 @@ async fn cycles_of_start_and_stop_leak_nothing() {
     node.wait_for_state(1, InstanceState::Running).await;
 }
 
-/// What this process (which is the heart) and its children hold.
+/// The resources that this process (which is the heart) and its children hold.
 #[derive(Debug)]
 struct Resources {
     descriptors: usize,

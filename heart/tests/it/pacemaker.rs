@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 /// The node of all tests.
 pub(crate) const NODE: NodeId = NodeId(1);
 
-/// The pacemaker; cloning it shares it.
+/// The test's pacemaker. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Pacemaker {
     shared: Arc<Shared>,

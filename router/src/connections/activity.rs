@@ -29,7 +29,7 @@ const TUNNEL_IDLE_LIMIT: Duration = Duration::from_hours(1);
 const TUNNEL_IDLE_CHECK: Duration = Duration::from_secs(60);
 
 /// No deadline.
-const NEVER: u32 = 0;
+const NO_DEADLINE: u32 = 0;
 
 /// A worker's clock in seconds since its start, plus one.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl Activity {
         let now = clock.now();
         Self {
             read_deadline: AtomicU32::new(now.wrapping_add(limits.head)),
-            write_deadline: AtomicU32::new(NEVER),
+            write_deadline: AtomicU32::new(NO_DEADLINE),
             requests: AtomicU32::new(0),
             is_in_head: AtomicBool::new(true),
             has_sent: AtomicBool::new(false),
@@ -120,7 +120,7 @@ impl Activity {
         }
 
         self.is_in_head.store(false, Ordering::Relaxed);
-        self.read_deadline.store(NEVER, Ordering::Relaxed);
+        self.read_deadline.store(NO_DEADLINE, Ordering::Relaxed);
         let requests = self.requests.load(Ordering::Relaxed);
         self.requests.store(requests.wrapping_add(1), Ordering::Relaxed);
     }
@@ -136,21 +136,21 @@ impl Activity {
 
     /// Called when a backend waits for more of a request's body.
     pub(crate) fn on_body_pending(&self) {
-        if self.read_deadline.load(Ordering::Relaxed) == NEVER {
+        if self.read_deadline.load(Ordering::Relaxed) == NO_DEADLINE {
             self.read_deadline.store(self.deadline_in(BODY_LIMIT_SECONDS), Ordering::Relaxed);
         }
     }
 
     /// Called when more of a request's body has arrived.
     pub(crate) fn on_body_received(&self) {
-        self.read_deadline.store(NEVER, Ordering::Relaxed);
+        self.read_deadline.store(NO_DEADLINE, Ordering::Relaxed);
     }
 
     /// The timeout that has expired at `now`, if any.
     pub(crate) fn expired(&self, now: u32) -> Option<TimeoutKind> {
         let is_past = |deadline: &AtomicU32| {
             let deadline = deadline.load(Ordering::Relaxed);
-            deadline != NEVER && deadline < now
+            deadline != NO_DEADLINE && deadline < now
         };
 
         if is_past(&self.write_deadline) {
@@ -223,7 +223,7 @@ impl Activity {
     pub(crate) fn is_resting(&self) -> bool {
         self.is_between_requests.load(Ordering::Relaxed)
             && self.requests.load(Ordering::Relaxed) == 0
-            && self.write_deadline.load(Ordering::Relaxed) == NEVER
+            && self.write_deadline.load(Ordering::Relaxed) == NO_DEADLINE
             && self.seconds_since_bytes() >= REST_SECONDS
     }
 
@@ -276,13 +276,13 @@ impl Activity {
         self.written.store(written.wrapping_add(length), Ordering::Relaxed);
 
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
-        if self.write_deadline.load(Ordering::Relaxed) != NEVER {
-            self.write_deadline.store(NEVER, Ordering::Relaxed);
+        if self.write_deadline.load(Ordering::Relaxed) != NO_DEADLINE {
+            self.write_deadline.store(NO_DEADLINE, Ordering::Relaxed);
         }
     }
 
     pub(crate) fn on_write_blocked(&self) {
-        if self.write_deadline.load(Ordering::Relaxed) == NEVER {
+        if self.write_deadline.load(Ordering::Relaxed) == NO_DEADLINE {
             self.write_deadline.store(self.deadline_in(self.limits.write), Ordering::Relaxed);
         }
     }

@@ -26,7 +26,7 @@ use crate::connections::tracked_socket::TrackedSocket;
 use crate::worker::Worker;
 
 /// The first byte of every TLS connection: the record type of a handshake.
-const HANDSHAKE: u8 = 22;
+const TLS_HANDSHAKE_BYTE: u8 = 22;
 
 /// A connection as accepted by a listener.
 #[derive(Debug)]
@@ -182,14 +182,14 @@ async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<ProxyHeader> {
 /// True if the client speaks TLS; `buffered` contains the bytes read so far.
 async fn begins_with_tls(stream: &TcpStream, buffered: &[u8]) -> io::Result<bool> {
     if let Some(first_byte) = buffered.first() {
-        return Ok(*first_byte == HANDSHAKE);
+        return Ok(*first_byte == TLS_HANDSHAKE_BYTE);
     }
 
     let mut first_byte = [0];
     if stream.peek(&mut first_byte).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok(first_byte == [HANDSHAKE])
+    Ok(first_byte == [TLS_HANDSHAKE_BYTE])
 }
 
 async fn tls_handshake(worker: &Worker, stream: TrackedSocket) -> io::Result<ClientSocket> {

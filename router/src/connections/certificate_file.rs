@@ -12,7 +12,7 @@ use node::DiskKey;
 use serde::{Deserialize, Serialize};
 
 /// The version of the file format; files with another version are ignored.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct StoredCertificates<C> {
@@ -70,7 +70,7 @@ impl CertificateFile {
         // serde's error may quote the text, which contains keys.
         let stored: StoredCertificates<Certificates> = serde_json::from_slice(&bytes)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))?;
-        if stored.format != FORMAT {
+        if stored.format != FORMAT_VERSION {
             let message = format!("the file has format {}", stored.format);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
@@ -80,7 +80,7 @@ impl CertificateFile {
 
     /// Replaces the certificates, and returns when they are synced to disk.
     pub(crate) fn save(&self, certificates: &Certificates, cluster: String) -> io::Result<()> {
-        let text = serde_json::to_vec(&StoredCertificates { format: FORMAT, cluster, certificates })?;
+        let text = serde_json::to_vec(&StoredCertificates { format: FORMAT_VERSION, cluster, certificates })?;
         let sealed = DiskKey::load(&self.key)?.seal(&text)?;
         host::write_private(&self.path, &sealed)
     }

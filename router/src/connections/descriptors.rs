@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 /// Descriptors for everything but clients and their requests: the process's other roles, listeners, runtimes, logs,
 /// and idle connections to backends.
-const RESERVED: u64 = 512;
+const RESERVED_DESCRIPTORS: u64 = 512;
 
 /// Returns how many of the `wanted` client connections the process has descriptors for.
 pub(crate) fn max_connections(wanted: usize) -> usize {
@@ -32,7 +32,7 @@ fn cap_to_limit(wanted: usize, soft: Option<u64>) -> usize {
     let Some(soft) = soft else {
         return wanted;
     };
-    let pairs = soft.saturating_sub(RESERVED) / 2;
+    let pairs = soft.saturating_sub(RESERVED_DESCRIPTORS) / 2;
     wanted.min(usize::try_from(pairs).unwrap_or(usize::MAX)).max(1)
 }
 

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// A client that has sent nothing for this long has read the response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Many clients read only after they have sent everything. This is long enough for 100 MB at 30 Mbit/s.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The most that is read within that time from a client on a fast network.
 const BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The size of the read buffer.
@@ -24,7 +24,7 @@ const BUFFER_BYTES: usize = 32 * 1024;
 
 /// Closes the sending direction of `socket`, and returns when the client has read everything or the time is up.
 pub(crate) async fn drain(socket: Socket) {
-    if let Err(error) = timeout(LIMIT, discard_input(socket)).await.unwrap_or(Ok(())) {
+    if let Err(error) = timeout(TIME_LIMIT, discard_input(socket)).await.unwrap_or(Ok(())) {
         tracing::debug!(%error, "a client disconnected while it was still sending");
     }
 }

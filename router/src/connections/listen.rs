@@ -39,9 +39,9 @@ pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<(Vec<TcpList
     // This fails if another process listens there: with `SO_REUSEPORT` alone, the two would share the clients.
     let reservation = host::port::Reservation::new(address)?;
     let address = reservation.address();
-    let mut listeners = vec![listener(address)?];
+    let mut listeners = vec![bind_listener(address)?];
     for _ in 1..count {
-        listeners.push(listener(address)?);
+        listeners.push(bind_listener(address)?);
     }
     Ok((listeners, address))
 }
@@ -55,12 +55,12 @@ pub(crate) fn take_over(process: u32, address: SocketAddr, count: usize) -> io::
 
     listeners.truncate(count);
     while listeners.len() < count {
-        listeners.push(listener(address)?);
+        listeners.push(bind_listener(address)?);
     }
     Ok((listeners, address))
 }
 
-fn listener(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = host::port::socket(address)?;
     socket.set_reuse_port(true)?;
 

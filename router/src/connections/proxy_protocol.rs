@@ -6,11 +6,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 /// The first bytes of version 1.
-const TEXT: &[u8] = b"PROXY ";
+const TEXT_SIGNATURE: &[u8] = b"PROXY ";
 /// The longest line of version 1 according to the protocol, including its end.
 const LINE_MAX_BYTES: usize = 107;
 /// The first bytes of version 2.
-const BINARY: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const BINARY_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The length of version 2's fixed part, before the addresses.
 const FIXED_BYTES: usize = 16;
 /// The longest header of version 2: enough for everything that load balancers are known to add, including a client's
@@ -32,21 +32,21 @@ pub(crate) enum ParseOutcome {
 
 /// Parses the first bytes of a connection.
 pub(crate) fn parse(bytes: &[u8]) -> ParseOutcome {
-    if let Some(line) = bytes.strip_prefix(TEXT) {
+    if let Some(line) = bytes.strip_prefix(TEXT_SIGNATURE) {
         return parse_text(line);
     }
-    if bytes.starts_with(BINARY) {
+    if bytes.starts_with(BINARY_SIGNATURE) {
         return parse_binary(bytes).unwrap_or(ParseOutcome::Malformed);
     }
-    if TEXT.starts_with(bytes) || BINARY.starts_with(bytes) { ParseOutcome::Partial } else { ParseOutcome::Absent }
+    if TEXT_SIGNATURE.starts_with(bytes) || BINARY_SIGNATURE.starts_with(bytes) { ParseOutcome::Partial } else { ParseOutcome::Absent }
 }
 
 fn parse_text(rest: &[u8]) -> ParseOutcome {
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return if rest.len() + TEXT.len() < LINE_MAX_BYTES { ParseOutcome::Partial } else { ParseOutcome::Malformed };
+        return if rest.len() + TEXT_SIGNATURE.len() < LINE_MAX_BYTES { ParseOutcome::Partial } else { ParseOutcome::Malformed };
     };
 
-    let length = TEXT.len() + end + 1;
+    let length = TEXT_SIGNATURE.len() + end + 1;
     if length > LINE_MAX_BYTES {
         return ParseOutcome::Malformed;
     }

@@ -16,7 +16,7 @@ use crate::http::refusal::Refusal;
 /// Interim responses that may be queued for a client; further ones are dropped.
 const INTERIM_MAX_BYTES: usize = 64 * 1024;
 
-/// What follows a head.
+/// The framing of the body that follows a request head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyFraming {
     /// A body of this length; 0 means that the next head follows.

@@ -16,7 +16,7 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-const VISITOR: HeaderName = HeaderName::from_static(common::network::VISITOR_HEADER);
+const VISITOR_HEADER_NAME: HeaderName = HeaderName::from_static(common::network::VISITOR_HEADER);
 const FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
 /// The beginning of the path that the router has removed.
 pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
@@ -94,8 +94,8 @@ pub(crate) fn find_and_forward_visitor(headers: &mut HeaderMap, is_trusted: impl
 
     let (address, proxies) = visitor?;
     if proxies > 1 {
-        headers.insert(VISITOR, HeaderValue::try_from(address.to_string()).ok()?);
-        headers.insert(CONNECTION, VISITOR.into());
+        headers.insert(VISITOR_HEADER_NAME, HeaderValue::try_from(address.to_string()).ok()?);
+        headers.insert(CONNECTION, VISITOR_HEADER_NAME.into());
     }
     Some(address)
 }

@@ -24,16 +24,16 @@ use head::{ParseOutcome, SubstituteHead};
 pub(crate) use head::{HEAD_MAX_BYTES, LINES_MAX, may_have_ended};
 
 /// The first bytes of every HTTP/2 client.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes read at a time, where hyper does not set the size.
 pub(crate) const BUFFER_BYTES: usize = 4 * 1024;
 
 /// True if a client whose first bytes are these speaks HTTP/2; `None` if more are needed.
 pub(crate) fn is_http2_preface(bytes: &[u8]) -> Option<bool> {
-    if bytes.starts_with(PREFACE) {
+    if bytes.starts_with(HTTP2_PREFACE) {
         return Some(true);
     }
-    let may_become_preface = PREFACE.starts_with(bytes);
+    let may_become_preface = HTTP2_PREFACE.starts_with(bytes);
     if may_become_preface { None } else { Some(false) }
 }
 
@@ -60,15 +60,15 @@ pub(crate) struct Intake {
     position: StreamPosition,
     buffered: Vec<u8>,
     /// How many bytes of `buffered` may go to hyper.
-    released: usize,
+    released_bytes: usize,
     /// How many bytes of `buffered` have been searched for the end of the head.
-    searched: usize,
+    searched_bytes: usize,
 }
 
 impl Intake {
     /// Starts with `buffered`, bytes of the first head that have already been read.
     pub(crate) fn http_1(buffered: Vec<u8>) -> Self {
-        Self { position: StreamPosition::Head, buffered, released: 0, searched: 0 }
+        Self { position: StreamPosition::Head, buffered, released_bytes: 0, searched_bytes: 0 }
     }
 
     /// Starts with `buffered`, bytes that have already been read.
@@ -102,20 +102,20 @@ impl Intake {
     /// If hyper asks for more after a complete head: it parsed the head differently,
     /// and the connection must end.
     pub(crate) fn drain_into(&mut self, buffer: &mut ReadBuf<'_>, bypass: &Bypass) -> io::Result<bool> {
-        if self.released == 0 && self.buffered.len() > self.searched {
+        if self.released_bytes == 0 && self.buffered.len() > self.searched_bytes {
             let buffered = std::mem::take(&mut self.buffered);
             let admitted = self.admit(&buffered, bypass);
             self.buffered = buffered;
             match admitted? {
-                AdmittedBytes::First(0) => self.searched = self.buffered.len(),
+                AdmittedBytes::First(0) => self.searched_bytes = self.buffered.len(),
                 AdmittedBytes::First(length) => self.release(length),
                 AdmittedBytes::Substitute(substitute) => self.replace(substitute),
             }
         }
 
-        let length = self.released.min(buffer.remaining());
+        let length = self.released_bytes.min(buffer.remaining());
         buffer.put_slice(&self.buffered[..length]);
-        self.released -= length;
+        self.released_bytes -= length;
         self.buffered.drain(..length);
 
         if self.buffered.is_empty() {
@@ -133,7 +133,7 @@ impl Intake {
         match self.admit(read, bypass)? {
             AdmittedBytes::First(length) => {
                 self.buffered.extend_from_slice(&read[length..]);
-                self.searched = if length == 0 { self.buffered.len() } else { 0 };
+                self.searched_bytes = if length == 0 { self.buffered.len() } else { 0 };
                 Ok(length)
             }
             AdmittedBytes::Substitute(substitute) => {
@@ -156,8 +156,8 @@ impl Intake {
     }
 
     fn release(&mut self, length: usize) {
-        self.released = length;
-        self.searched = 0;
+        self.released_bytes = length;
+        self.searched_bytes = 0;
     }
 
     fn replace(&mut self, substitute: SubstituteHead) {
@@ -197,10 +197,10 @@ impl Intake {
             return AdmittedBytes::First(bytes.len());
         }
 
-        let is_worth_parsing = self.searched == 0
+        let is_worth_parsing = self.searched_bytes == 0
             || bytes.len() >= HEAD_MAX_BYTES
-            || head::has_first_line(bytes, self.searched)
-            || may_have_ended(bytes, self.searched);
+            || head::has_first_line(bytes, self.searched_bytes)
+            || may_have_ended(bytes, self.searched_bytes);
         if !is_worth_parsing {
             return AdmittedBytes::First(0);
         }

@@ -58,7 +58,7 @@ fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
 pub(crate) struct Compressor(GzEncoder<Vec<u8>>);
 
 impl Compressor {
-    /// Changes the headers to those of the compressed response.
+    /// Adjusts the headers for the compressed response.
     pub(crate) fn begin(response: &mut HeaderMap) -> Self {
         response.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         response.remove(CONTENT_LENGTH);

@@ -12,7 +12,7 @@ use super::visitor::Visitor;
 /// The `WWW-Authenticate` header.
 pub(crate) const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
 
-/// The wrong passwords of one address for one name. A page with an old password sends it once per asset.
+/// The limit on wrong passwords from one address for one name. A page with an old password sends it once per asset.
 pub(crate) const GUESS_RATE: RequestRate = RequestRate { count: 60, per: Span::seconds(600) };
 
 /// The wrong passwords of one address for all names together: ten colleagues in one office.

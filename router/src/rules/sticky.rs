@@ -8,7 +8,7 @@ use node::rule_key::SignedFor;
 use super::visitor::Visitor;
 
 /// Longer than the sessions that applications keep in memory.
-const AGE: Span = Span::seconds(30 * 24 * 3600);
+const COOKIE_MAX_AGE: Span = Span::seconds(30 * 24 * 3600);
 
 /// One hostname can lead to several sticky types.
 pub(super) fn cookie_name(route: &Route) -> String {
@@ -26,6 +26,6 @@ pub(crate) fn pin_to(served_by: InstanceId, cookie: &str, visitor: &mut Visitor)
         && let Some(key) = &visitor.arrival.key
     {
         let signed = key.sign(SignedFor::Instance, &served_by);
-        visitor.set_cookie(cookie, &signed, AGE);
+        visitor.set_cookie(cookie, &signed, COOKIE_MAX_AGE);
     }
 }

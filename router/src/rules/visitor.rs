@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderValue};
 use node::rule_key::RuleKey;
 
 /// The beginning of the names of the router's cookies.
-const PREFIX: &str = "pm_router_";
+const COOKIE_PREFIX: &str = "pm_router_";
 /// The prefix over HTTPS, with which browsers keep sibling hostnames from setting these cookies.
 const SECURE_PREFIX: &str = "__Host-pm_router_";
 
@@ -80,7 +80,7 @@ impl Visitor {
     }
 
     fn prefix(&self) -> &'static str {
-        if self.arrival.is_secure { SECURE_PREFIX } else { PREFIX }
+        if self.arrival.is_secure { SECURE_PREFIX } else { COOKIE_PREFIX }
     }
 }
 
@@ -91,7 +91,7 @@ fn take_cookies(headers: &mut HeaderMap) -> Vec<String> {
     };
 
     let is_ours = |cookie: &&[u8]| {
-        [PREFIX, SECURE_PREFIX].iter().any(|prefix| cookie.trim_ascii().starts_with(prefix.as_bytes()))
+        [COOKIE_PREFIX, SECURE_PREFIX].iter().any(|prefix| cookie.trim_ascii().starts_with(prefix.as_bytes()))
     };
     let (ours, others): (Vec<_>, Vec<_>) = line.as_bytes().split(|byte| *byte == b';').partition(is_ours);
 

@@ -22,7 +22,7 @@ const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 /// Name, help text, and the worker's counter.
 type Described<Counters> = (&'static str, &'static str, fn(&Counters) -> &Counter);
 
-const MICROSECONDS: f64 = 1e-6;
+const SECONDS_PER_MICROSECOND: f64 = 1e-6;
 
 /// Returns the function that a scrape calls. Its result is OpenMetrics text without the `# EOF` line.
 pub(crate) fn scraper(shared: &Arc<Shared>) -> Arc<dyn Fn(Names) -> String + Send + Sync> {
@@ -107,7 +107,7 @@ fn encode_requests(
             let mut labels = labels.clone();
             labels.push(("class", class));
             let count = series.sum(|counters| &counters.statuses[index]);
-            counter(requests.encode_family(&labels)?, count)?;
+            write_counter(requests.encode_family(&labels)?, count)?;
         }
     }
 
@@ -119,7 +119,7 @@ fn encode_requests(
     for (name, help, sum) in sums {
         let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (labels, series) in series_by_labels {
-            counter(metric.encode_family(labels)?, series.sum(sum))?;
+            write_counter(metric.encode_family(labels)?, series.sum(sum))?;
         }
     }
 
@@ -130,7 +130,7 @@ fn encode_requests(
         MetricType::Histogram,
     )?;
     for (labels, series) in series_by_labels {
-        histogram(durations.encode_family(labels)?, series)?;
+        write_histogram(durations.encode_family(labels)?, series)?;
     }
     Ok(())
 }
@@ -144,7 +144,7 @@ fn encode_refusals(encoder: &mut DescriptorEncoder<'_>, workers: &[WorkerStatist
     )?;
     for refusal in Refusal::ALL {
         let count = sum(workers, |worker| &worker.refusals.0[refusal.index()]);
-        counter(metric.encode_family(&[("code", refusal.code())])?, count)?;
+        write_counter(metric.encode_family(&[("code", refusal.code())])?, count)?;
     }
     Ok(())
 }
@@ -168,7 +168,7 @@ fn encode_workers(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Resul
     ];
     for (name, help, select_counter) in counters {
         let metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        counter(metric, sum(&shared.statistics, select_counter))?;
+        write_counter(metric, sum(&shared.statistics, select_counter))?;
     }
 
     let dropped = shared.log.as_ref().map_or(0, |log| log.dropped());
@@ -178,7 +178,7 @@ fn encode_workers(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Resul
         None,
         MetricType::Counter,
     )?;
-    counter(metric, dropped)
+    write_counter(metric, dropped)
 }
 
 fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
@@ -213,7 +213,7 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
     ];
 
     for (name, help, value) in gauges {
-        gauge(encoder, name, help, value)?;
+        write_gauge(encoder, name, help, value)?;
     }
     Ok(())
 }
@@ -221,15 +221,15 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
 fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
     let table = shared.tables.current.load();
     let routes = u64::try_from(table.len()).unwrap_or(u64::MAX);
-    gauge(encoder, "table_generation", "The generation of this router's newest routing table", table.generation.0)?;
-    gauge(
+    write_gauge(encoder, "table_generation", "The generation of this router's newest routing table", table.generation.0)?;
+    write_gauge(
         encoder,
         "table_applied",
         "The generation of the routing table that all workers use",
         shared.tables.applied().0,
     )?;
-    gauge(encoder, "table_routes", "Hostnames and wildcards in the routing table", routes)?;
-    gauge(
+    write_gauge(encoder, "table_routes", "Hostnames and wildcards in the routing table", routes)?;
+    write_gauge(
         encoder,
         "pacemaker_contact",
         "1 if a pacemaker has responded since the router started",
@@ -248,18 +248,18 @@ fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<
 
 fn encode_certificates(encoder: &mut DescriptorEncoder<'_>, keyring: &Keyring) -> Result<(), fmt::Error> {
     let names = u64::try_from(keyring.len()).unwrap_or(u64::MAX);
-    gauge(
+    write_gauge(
         encoder,
         "certificates_generation",
         "The generation of this router's newest certificates",
         keyring.generation.0,
     )?;
-    gauge(encoder, "certificate_names", "Hostnames and wildcards that have a certificate", names)?;
+    write_gauge(encoder, "certificate_names", "Hostnames and wildcards that have a certificate", names)?;
 
     let Some(expires_at) = keyring.earliest_expiry() else {
         return Ok(());
     };
-    gauge(
+    write_gauge(
         encoder,
         "certificate_expires_timestamp_seconds",
         "When the first of the certificates in use expires",
@@ -281,28 +281,28 @@ fn sum(workers: &[WorkerStatistics], select_counter: impl Fn(&WorkerStatistics) 
     workers.iter().map(|worker| select_counter(worker).get()).sum()
 }
 
-fn counter(mut metric: MetricEncoder<'_>, value: u64) -> Result<(), fmt::Error> {
+fn write_counter(mut metric: MetricEncoder<'_>, value: u64) -> Result<(), fmt::Error> {
     metric.encode_counter(&value, None::<&Exemplar<[(&str, &str); 0], u64>>)
 }
 
-fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> Result<(), fmt::Error> {
+fn write_gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> Result<(), fmt::Error> {
     let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     metric.encode_gauge(&value)
 }
 
-fn histogram(mut metric: MetricEncoder<'_>, series: &Series<'_>) -> Result<(), fmt::Error> {
+fn write_histogram(mut metric: MetricEncoder<'_>, series: &Series<'_>) -> Result<(), fmt::Error> {
     let mut buckets = Vec::with_capacity(BUCKETS.len() + 1);
     for index in 0..=BUCKETS.len() {
         // Bounds in microseconds are exact as floats. The last bucket is unbounded; without it, Prometheus calculates
         // no quantiles.
         let bound = BUCKETS.get(index).map_or(f64::INFINITY, |microseconds| {
-            f64::from(u32::try_from(*microseconds).unwrap_or(u32::MAX)) * MICROSECONDS
+            f64::from(u32::try_from(*microseconds).unwrap_or(u32::MAX)) * SECONDS_PER_MICROSECOND
         });
         buckets.push((bound, series.sum(|counters| &counters.durations[index])));
     }
 
     let count = buckets.iter().map(|(_, count)| count).sum();
     #[expect(clippy::cast_precision_loss, reason = "a sum of times is shown, not calculated with")]
-    let sum = series.sum(|counters| &counters.duration_sum_us) as f64 * MICROSECONDS;
+    let sum = series.sum(|counters| &counters.duration_sum_us) as f64 * SECONDS_PER_MICROSECOND;
     metric.encode_histogram::<[(&str, &str); 0]>(sum, count, &buckets, None)
 }

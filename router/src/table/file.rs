@@ -15,7 +15,7 @@ use common::routing_table::RoutingTable;
 use serde::{Deserialize, Serialize};
 
 /// The version of the file format; files with another version are ignored.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// Enough for a million hostnames in JSON; a larger file is not a routing table.
 const FILE_MAX_BYTES: u64 = 1024 * 1024 * 1024;
@@ -144,7 +144,7 @@ fn load(path: &Path) -> Option<RoutingTable> {
     }
 
     match serde_json::from_slice::<StoredTable>(&bytes) {
-        Ok(stored) if stored.format == FORMAT => Some(stored.table),
+        Ok(stored) if stored.format == FORMAT_VERSION => Some(stored.table),
         Ok(stored) => {
             tracing::warn!(
                 path = %path.display(),
@@ -161,7 +161,7 @@ fn load(path: &Path) -> Option<RoutingTable> {
 }
 
 fn encode(table: &RoutingTable) -> std::io::Result<Vec<u8>> {
-    Ok(serde_json::to_vec(&SerializedTable { format: FORMAT, table })?)
+    Ok(serde_json::to_vec(&SerializedTable { format: FORMAT_VERSION, table })?)
 }
 
 #[cfg(test)]

@@ -31,10 +31,10 @@ pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerCon
     let local = stream.local_addr()?;
     let limits = worker.shared.limits;
     let (route, service) = find(worker, local.port())?;
-    let rules = route.rules.as_ref().ok_or_else(|| refused(Refusal::NoRoute))?;
-    access::check_address(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
-    maintenance::check(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
-    rules.limiter.count(remote.ip(), Instant::now()).map_err(refused)?;
+    let rules = route.rules.as_ref().ok_or_else(|| refusal_error(Refusal::NoRoute))?;
+    access::check_address(&rules.spec.restrictions, remote.ip()).map_err(refusal_error)?;
+    maintenance::check(&rules.spec.restrictions, remote.ip()).map_err(refusal_error)?;
+    rules.limiter.count(remote.ip(), Instant::now()).map_err(refusal_error)?;
 
     // Both sockets note what is written to them, which covers all traffic in both directions.
     let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.timeouts));
@@ -66,14 +66,14 @@ pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerCon
     copied.map(drop)
 }
 
-fn refused(refusal: Refusal) -> io::Error {
+fn refusal_error(refusal: Refusal) -> io::Error {
     io::Error::other(refusal.code())
 }
 
 fn find(worker: &Worker, port: u16) -> io::Result<(Arc<CompiledRoute>, TcpService)> {
     let route = worker.with_table(|table| table.ports.get(&port).cloned());
     let service = route.as_ref().and_then(|route| route.rules.as_ref()?.spec.tcp);
-    route.zip(service).ok_or_else(|| refused(Refusal::NoRoute))
+    route.zip(service).ok_or_else(|| refusal_error(Refusal::NoRoute))
 }
 
 /// Refuses the hostnames of other applications, because browsers send their cookies to every port.
@@ -86,7 +86,7 @@ async fn tls_handshake(
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await?;
     let owner = |name: &str| worker.with_table(|table| Some(table.lookup(name)?.application));
     if start.client_hello().server_name().is_some_and(|name| owner(name) != Some(application)) {
-        return Err(refused(Refusal::NoRoute));
+        return Err(refusal_error(Refusal::NoRoute));
     }
     Ok(ClientSocket::Tls(Box::new(start.into_stream(tls).await?)))
 }
@@ -114,7 +114,7 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<ConnectedBackend> {
             continue;
         }
 
-        let index = chosen.ok_or_else(|| refused(Refusal::NoBackend))?;
+        let index = chosen.ok_or_else(|| refusal_error(Refusal::NoBackend))?;
         let in_flight = InFlight::begin(route, index);
         let backend = in_flight.backend();
         backend.wake().await;

@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 /// A client that leaves sooner has changed its mind, and did not time out.
 pub(crate) const GIVEN_UP_AFTER: Duration = Duration::from_secs(1);
 /// The time for which a failure is reported.
-const MEMORY: Duration = Duration::from_secs(60);
+const FAILURE_RETENTION: Duration = Duration::from_secs(60);
 /// The waiting requests that are worth a report, although none has timed out yet.
 const WAITING_MIN: u64 = 10;
 /// The silence after which other backends are preferred.
 const AVOIDED_AFTER: Duration = Duration::from_secs(5);
-/// The sample of failed paths, and the longest one in it.
+/// The limits on the sample of failed paths: the number of paths, and the length of each path.
 const PATHS_MAX: usize = 5;
 const PATH_MAX_BYTES: usize = 200;
 
@@ -74,7 +74,7 @@ impl Trouble {
     /// Updates the history for a report, and returns it unless all is well.
     pub(crate) fn report(&self, instance: InstanceId, in_flight: u64, now: Instant) -> Option<InstanceTrouble> {
         let mut history = self.history.lock();
-        if history.last_failure.is_some_and(|at| now.duration_since(at) > MEMORY) {
+        if history.last_failure.is_some_and(|at| now.duration_since(at) > FAILURE_RETENTION) {
             history.last_failure = None;
             history.timeouts = 0;
             history.paths = VecDeque::new();

@@ -13,7 +13,7 @@ use crate::harness::{World, client, eventually, route, with_timeout};
 
 /// More than every buffer on the way together: sockets, hyper, the router.
 const HUGE_BYTES: usize = 256 * 1024 * 1024;
-/// What may be under way between a sender and a receiver that does not read.
+/// The most bytes that may be buffered between a sender and a receiver that does not read.
 const BUFFERED_MAX: usize = 32 * 1024 * 1024;
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn request_and_response_bodies_stream_simultaneously() {
 }
 
 /// Waits until `count` stops growing and returns where it stopped.
-async fn plateau(count: &AtomicUsize) -> usize {
+async fn wait_for_plateau(count: &AtomicUsize) -> usize {
     let mut before = usize::MAX;
     let mut since = std::time::Instant::now();
     eventually("the sender is held up", || {
@@ -218,7 +218,7 @@ async fn slow_reader_applies_backpressure_to_the_backend() {
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert!(wire.read_head().await.is_some());
 
-    let stopped_at = plateau(&sent).await;
+    let stopped_at = wait_for_plateau(&sent).await;
     assert!(stopped_at < BUFFERED_MAX, "{stopped_at} bytes were taken");
 }
 
@@ -243,7 +243,7 @@ async fn slow_backend_applies_backpressure_to_the_upload() {
         }
     });
 
-    let stopped_at = plateau(&sent).await;
+    let stopped_at = wait_for_plateau(&sent).await;
     assert!(stopped_at < BUFFERED_MAX, "{stopped_at} bytes were taken");
     upload.abort();
 }

@@ -23,7 +23,7 @@ use crate::process::shim::Secrets;
 use crate::sandbox::{APT_LAYER, Files, ImageRoot, UserRange};
 
 /// The changes that stay out of the layer, because they would hide later changes of the node.
-const EXCLUDED: [&str; 8] = [
+const EXCLUDED_PATHS: [&str; 8] = [
     "etc/passwd",
     "etc/passwd-",
     "etc/group",
@@ -114,7 +114,7 @@ fn prune(root: &Path, relative: &Path, user: Option<u32>) -> io::Result<()> {
         let is_public_file = metadata.is_file() && metadata.mode() & 0o004 != 0;
         let is_public_directory = metadata.is_dir() && metadata.mode() & 0o005 == 0o005;
         let is_public = metadata.is_symlink() || is_public_file || is_public_directory;
-        if !is_public || EXCLUDED.iter().any(|excluded| path == Path::new(excluded)) {
+        if !is_public || EXCLUDED_PATHS.iter().any(|excluded| path == Path::new(excluded)) {
             remove_if_present(&entry.path())?;
             continue;
         }

@@ -1,7 +1,7 @@
 //! Finds the reason and the next step in the last output of a failed build.
 
 /// Signs of a missing library in the output of a compiler or an installer, and its Debian package.
-const LIBRARIES: [(&str, &str); 8] = [
+const MISSING_LIBRARY_SIGNS: [(&str, &str); 8] = [
     ("pg_config executable not found", "libpq-dev"),
     ("libpq-fe.h", "libpq-dev"),
     ("Python.h: No such file", "python3-dev"),
@@ -48,7 +48,7 @@ pub(super) fn reason(output: &str) -> Option<String> {
         ));
     }
 
-    let library = LIBRARIES.iter().find(|(marker, _)| lines().any(|line| line.contains(marker)));
+    let library = MISSING_LIBRARY_SIGNS.iter().find(|(marker, _)| lines().any(|line| line.contains(marker)));
     if let Some((_, package)) = library {
         return Some(format!("this node seems to lack a library: it needs apt install {package}"));
     }

@@ -14,7 +14,7 @@ use super::dockerfile::{DockerfileBuild, explain_closed_registry};
 use super::{Shared, aborted, blocking};
 use crate::failure::disk_failure;
 use crate::machine::directories::WorkDirectory;
-use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, node_architecture, unusable};
+use crate::packages::image::{IMAGES_DIRECTORY, StoredImage, needs_sandbox, node_architecture, unusable};
 
 impl Shared {
     /// Puts all images of a version into its package. Returns the length of the job's log.
@@ -63,7 +63,7 @@ impl Shared {
         }
 
         let code = directory.code();
-        let images_dir = directory.code().join(IMAGES);
+        let images_dir = directory.code().join(IMAGES_DIRECTORY);
         blocking(move || remove_if_present(&images_dir).and_then(|()| fs::rename(staging_directory, images_dir)))
             .await?;
         for image in &assigned.images {

@@ -47,8 +47,8 @@ impl Shared {
         let mut blobs = Blobs::new();
         for source in sources {
             let target = staging_directory.join(source.key());
-            let listing = within(assigned.timeout, list_blobs(source, registries, &target));
-            blobs.extend(listing.await?.map_err(|error| failed(source, &error))?);
+            let listing = with_timeout(assigned.timeout, list_blobs(source, registries, &target));
+            blobs.extend(listing.await?.map_err(|error| pull_failure(source, &error))?);
         }
 
         let total = total_size(&blobs);
@@ -79,7 +79,7 @@ impl Shared {
             .map(|(path, blob)| download(blob, path, cache.clone()))
             .buffer_unordered(DOWNLOADS_MAX)
             .try_collect::<()>();
-        let outcome = within(Span(assigned.timeout.0 + extra_time.0), downloading).await;
+        let outcome = with_timeout(Span(assigned.timeout.0 + extra_time.0), downloading).await;
 
         let all_layers = self.directories.all_layers();
         blocking(move || {
@@ -126,7 +126,7 @@ async fn list_blobs(
 }
 
 async fn download(blob: Blob, path: PathBuf, cache: LayerCache) -> Result<(), Failure> {
-    blob.image.download(&blob.descriptor, &path).await.map_err(|error| failed(&blob.source, &error))?;
+    blob.image.download(&blob.descriptor, &path).await.map_err(|error| pull_failure(&blob.source, &error))?;
     blocking(move || {
         cache.add(&path);
         Ok(())
@@ -138,14 +138,14 @@ fn total_size(blobs: &Blobs) -> u64 {
     blobs.values().map(|blob| blob_size(&blob.descriptor)).sum()
 }
 
-async fn within<T>(timeout: Span, work: impl Future<Output = T>) -> Result<T, Failure> {
+async fn with_timeout<T>(timeout: Span, work: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::time::timeout(timeout.duration(), work).await.map_err(|_| {
         let text = format!("could not pull the images: it took longer than {timeout}");
         failure(FailureCode::FetchFailed, text)
     })
 }
 
-fn failed(source: &ImageSource, error: &RegistryError) -> Failure {
+fn pull_failure(source: &ImageSource, error: &RegistryError) -> Failure {
     let text = format!("could not pull {source}: {}", host::error_chain(error));
     failure(FailureCode::FetchFailed, text)
 }

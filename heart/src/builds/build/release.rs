@@ -33,7 +33,7 @@ impl Shared {
             None => {}
             Some(BuildState::Succeeded { package }) => return Ok(package),
             Some(BuildState::Failed { failure }) => return Err(failure),
-            Some(BuildState::Running) => return Err(interrupted(assigned)),
+            Some(BuildState::Running) => return Err(interrupted_failure(assigned)),
         }
 
         let directory = self.directories.build(assigned.job);
@@ -57,7 +57,7 @@ impl Shared {
             let work_directory = directory.clone();
             keep::blocking(move || keep::save_replaced(&work_directory)).await?;
             // When the agent shuts down, it ends the commands.
-            result.map_err(|failure| if self.shutdown.is_cancelled() { interrupted(assigned) } else { failure })?;
+            result.map_err(|failure| if self.shutdown.is_cancelled() { interrupted_failure(assigned) } else { failure })?;
             check_written(assigned, directory.clone(), started).await
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());
@@ -114,7 +114,7 @@ async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, start
     .await?
 }
 
-fn interrupted(assigned: &AssignedBuild) -> Failure {
+fn interrupted_failure(assigned: &AssignedBuild) -> Failure {
     let was_stopped = "the agent or its machine stopped while";
     if assigned.run.is_some() {
         let text = format!("{was_stopped} the command ran, and it is not repeated automatically");

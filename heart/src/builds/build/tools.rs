@@ -62,7 +62,7 @@ impl Shared {
                 directory,
             };
             let choice = ToolChoice { script, request, assigned, cancelled };
-            let chosen = ToolSpec { toolchain: choice.make(started).await?, ..request.clone() };
+            let chosen = ToolSpec { toolchain: choice.obtain_toolchain(started).await?, ..request.clone() };
 
             if let Some(runtime) = &mut pinned_build.runtime {
                 runtime.pin_tools(std::slice::from_ref(&chosen));
@@ -91,7 +91,7 @@ impl OriginScript<'_> {
 
 impl ToolChoice<'_> {
     /// The best toolchain; none to use the node's own program. `started` is when the build got its assignment.
-    async fn make(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
+    async fn obtain_toolchain(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
         let tool = self.script.tool;
         let wanted = &self.request.wanted;
         let mut fetched = self

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fs, io};
 
 /// A beginning that the shell reads as a command, and Python as a string.
-const RELOCATABLE: &str = "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
+const RELOCATABLE_SHEBANG: &str = "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
 
 /// The largest script that is changed. Larger files are compiled programs.
 const SCRIPT_MAX_BYTES: u64 = 1 << 20;
@@ -31,7 +31,7 @@ pub(super) fn make_relocatable(code: &Path) -> io::Result<()> {
                 && let Ok(script) = String::from_utf8(fs::read(program.path())?)
                 && let Some(body) = body(&script, &interpreter)
             {
-                fs::write(program.path(), format!("{RELOCATABLE}{body}"))?;
+                fs::write(program.path(), format!("{RELOCATABLE_SHEBANG}{body}"))?;
             }
         }
     }

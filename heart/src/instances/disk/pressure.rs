@@ -6,7 +6,7 @@ use common::api::disks::DiskFill;
 
 /// With less free space, an instance is restarted. At 100 MB/s, this leaves seven seconds until a database fails over.
 const MARGIN_BYTES: u64 = 768 << 20;
-/// On a small disk, the margin is one in this many bytes, so that the disk is crowded before it is critical.
+/// The margin of a small disk is its size divided by this number, so that the disk is crowded before it is critical.
 const MARGIN_SHARE: u64 = 6;
 /// The fastest growth that is noticed in time, in bytes per millisecond.
 const GROWTH_MAX: u64 = 1 << 20;

@@ -1,4 +1,4 @@
-//! Turns the ordinary sandbox of a process into that of its image, and gives it its own network.
+//! Adapts the sandbox of a process to its image, and gives the sandbox its own network.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,7 +21,7 @@ use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::recover::FileWriter;
-use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text, read_node_file};
+use crate::instances::network::{HOSTS_FILE, NAME_SERVERS, mount_text, read_node_file};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes};
 use crate::process::runs;
@@ -42,11 +42,11 @@ pub(crate) struct ContainedProcess<'a> {
     /// The directories of its services.
     pub(crate) directories: &'a [String],
     pub(crate) keep: Option<&'a AssignedKeep>,
-    /// Its type; none for release commands.
+    /// The type of the instance; none for release commands.
     pub(crate) instance_type: Option<&'a InstanceTypeName>,
     pub(crate) instance: InstanceId,
     pub(crate) directory: &'a WorkDirectory,
-    /// Its allocated port.
+    /// The port that is allocated to the process.
     pub(crate) port: Option<u16>,
 }
 
@@ -89,7 +89,7 @@ impl Shared {
             let home = set_root(process, image, &config, sandbox).map_err(failed)?;
             set_variables(process, &config, home, environment);
             self.add_volumes(process, image, sandbox).await?;
-            launch = Some(program(image, &config, inner_port).map_err(failed)?);
+            launch = Some(image_launch(image, &config, inner_port).map_err(failed)?);
         }
 
         self.add_network(sandbox, process, &ports).await?;
@@ -126,12 +126,12 @@ impl Shared {
             volume: volume.clone(),
             writers,
             preferred: carry_over.and_then(|keep| keep.preferred),
-            inherited: self.inherited(process, volume),
+            inherited: self.inherited_files(process, volume),
         })
     }
 
     /// The directory with the kept paths of the previous release, and the path in it that a volume inherits.
-    fn inherited(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<volumes::InheritedFiles> {
+    fn inherited_files(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<volumes::InheritedFiles> {
         let Inheritance { directory, paths } = process.keep?.inheritance.as_ref()?;
         let path = paths.iter().find(|path| volume.is_named_after(path))?;
         let data = self.directories.data(process.subject.application_id);
@@ -175,7 +175,7 @@ impl Shared {
         let mut new_volumes = Vec::new();
         // Inner volumes come first, so that they get their own files.
         for volume in sorted_volumes.iter().rev() {
-            if self.inherited(process, volume).is_some() {
+            if self.inherited_files(process, volume).is_some() {
                 let volume = volume.clone();
                 let store = store.clone();
                 let version = process.subject.version;
@@ -237,7 +237,7 @@ fn set_root(
 
     let files = [
         (NAME_SERVERS, read_node_file(NAME_SERVERS)?),
-        (HOSTS, "127.0.0.1 localhost\n".to_owned()),
+        (HOSTS_FILE, "127.0.0.1 localhost\n".to_owned()),
         ("/etc/hostname", process.hostname() + "\n"),
     ];
     let mounts = files.iter().map(|(inside, text)| mount_text(process.directory, inside, text));
@@ -299,7 +299,7 @@ fn working_directory(image: &ImageSpec, config: &ImageConfig) -> PathBuf {
     Path::new("/").join(image.directory.as_deref().unwrap_or_else(|| config.directory()))
 }
 
-fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Result<ImageLaunch> {
+fn image_launch(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Result<ImageLaunch> {
     let split = |command: &String| match command.as_str() {
         "" => Ok(Vec::new()),
         command => common::launch::arguments(command, port.or(Some(DEFAULT_PORT)))

@@ -38,7 +38,7 @@ pub(crate) struct KeepSetup<'a> {
     pub(crate) home: Option<&'a str>,
     /// The directory of its instance or build.
     pub(crate) directory: &'a WorkDirectory,
-    /// Its instance; 0 for a build.
+    /// The instance that the process belongs to; 0 for a build.
     pub(crate) instance: InstanceId,
     pub(crate) log_limits: LogLimits,
     /// A name that no other run of this heart has.
@@ -59,7 +59,7 @@ impl KeepSetup<'_> {
         self.carry_over().await?;
 
         let mode = if self.home.is_some() { "mount" } else { "link" };
-        self.step(mode, self.directory, &self.keep.paths).await?;
+        self.run_step(mode, self.directory, &self.keep.paths).await?;
 
         let directory = self.directory.clone();
         let paths = self.keep.paths.clone();
@@ -90,21 +90,21 @@ impl KeepSetup<'_> {
             let step = if carried.is_empty() { "first" } else { "collect" };
             // With a preferred instance, the recovery copies the files, because it sets the other versions aside.
             let collected: &[KeptPath] = if self.keep.preferred.is_some() { &[] } else { &paths };
-            self.step(step, &writer, collected).await?;
+            self.run_step(step, &writer, collected).await?;
             carried.push((writer, paths));
         }
 
         let recovery = self.stage_earlier_files().await?;
         if recovery.is_some() {
             if carried.is_empty() {
-                self.step("first", self.directory, &[]).await?;
+                self.run_step("first", self.directory, &[]).await?;
             }
-            self.step("recover", self.directory, &self.keep.paths).await?;
+            self.run_step("recover", self.directory, &self.keep.paths).await?;
         } else if carried.is_empty() {
             return Ok(());
         }
 
-        self.step("store", self.directory, &[]).await?;
+        self.run_step("store", self.directory, &[]).await?;
         tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
         blocking(move || {
             recovery.iter().try_for_each(Recovery::finish)?;
@@ -144,7 +144,7 @@ impl KeepSetup<'_> {
     }
 
     /// Runs a step of `pm kept-paths` with the files of an instance or build.
-    async fn step(&self, step: &str, files: &WorkDirectory, paths: &[KeptPath]) -> Result<(), Failure> {
+    async fn run_step(&self, step: &str, files: &WorkDirectory, paths: &[KeptPath]) -> Result<(), Failure> {
         let planner = &self.heart.planner;
         let name = &self.keep.directory;
         let user = self.heart.owner(self.home, self.subject)?;

@@ -41,7 +41,7 @@ use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, 
 pub(crate) struct Launch {
     /// The instance to start.
     pub(crate) assigned: AssignedInstance,
-    /// Its port, unless it is standalone.
+    /// The port of the instance, unless the instance is standalone.
     pub(crate) port: Option<u16>,
     /// The number of this run of the instance.
     pub(crate) run: u64,
@@ -62,7 +62,7 @@ pub(crate) struct Launch {
 pub(crate) struct OneOff {
     /// The program and its arguments.
     pub(crate) command: Vec<String>,
-    /// Its input and output.
+    /// The input and output of the command.
     pub(crate) streams: Streams,
     /// True if the command consists of arguments for `pm`.
     pub(crate) is_delegated: bool,
@@ -237,13 +237,13 @@ impl Shared {
                 written = journaled => {
                     written.map_err(|error| failure_of(FailureCode::Disk, &error))?;
                 }
-                () = launch.cancelled.cancelled() => return Err(aborted()),
+                () = launch.cancelled.cancelled() => return Err(aborted_failure()),
             }
         }
 
         let _permit = self.spawns.acquire().await.expect("the semaphore is never closed");
         if launch.cancelled.is_cancelled() {
-            return Err(aborted());
+            return Err(aborted_failure());
         }
 
         let started_at = std::time::Instant::now();
@@ -371,7 +371,7 @@ impl Shared {
         if launch.one_off.is_none() {
             prepared.arguments = image.arguments;
         }
-        // SIGTERM gives way to the image's stop signal, if the image has one.
+        // The image's stop signal, if it has one, replaces SIGTERM.
         if prepared.stop_signal == StopSignal::Term {
             prepared.stop_signal = image.stop_signal.unwrap_or(StopSignal::Term);
         }
@@ -498,7 +498,7 @@ impl PreparedLaunch {
     }
 }
 
-fn aborted() -> Failure {
+fn aborted_failure() -> Failure {
     failure(FailureCode::Aborted, "the start was canceled")
 }
 

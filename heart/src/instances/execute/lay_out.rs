@@ -91,11 +91,11 @@ impl LayoutTask {
 
         self.lease.save_config(self.assigned.runtime.image(), &self.directory)?;
         let is_shared = self.executor.planner.has_layers() && self.assigned.home.is_some();
-        if is_shared { self.share() } else { self.copy() }
+        if is_shared { self.link_shared_tree() } else { self.copy() }
     }
 
     /// Links the shared tree of the instance's version, and creates a layer for its changes.
-    fn share(&self) -> Result<(), Failure> {
+    fn link_shared_tree(&self) -> Result<(), Failure> {
         let make_tree = |tree: &Path| self.copy_to(tree);
         self.executor.trees.link(&self.assigned, &self.directory, self.owner, make_tree, disk)?;
         self.executor.planner.make_layer(&self.directory, self.owner).map_err(disk)?;

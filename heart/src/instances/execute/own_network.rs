@@ -19,7 +19,7 @@ use super::Shared;
 use super::container::ContainedProcess;
 use crate::failure::failure;
 use crate::firewall::Family;
-use crate::instances::network::{HOSTS, mount_text, name_servers};
+use crate::instances::network::{HOSTS_FILE, mount_text, name_servers};
 use crate::machine::listening::peer_addresses;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Confined, Network, PeerListener};
@@ -51,7 +51,7 @@ pub(crate) struct ForwardedPort {
 }
 
 impl Shared {
-    /// Gives a sandbox the own network of a process, if it has one.
+    /// Adds a network to the sandbox, if the process is to have its own network.
     pub(crate) async fn add_network(
         &self,
         sandbox: &mut Sandbox,
@@ -127,10 +127,10 @@ impl Shared {
             writeln!(hosts, "{address} {}", peer.names.join(" ")).map_err(io::Error::other)?;
         }
         if sandbox.image.is_none() {
-            hosts.push_str(&fs::read_to_string(HOSTS).unwrap_or_default());
+            hosts.push_str(&fs::read_to_string(HOSTS_FILE).unwrap_or_default());
         }
-        sandbox.mounts.retain(|mount| mount.inside != Path::new(HOSTS));
-        sandbox.mounts.push(mount_text(directory, HOSTS, &hosts)?);
+        sandbox.mounts.retain(|mount| mount.inside != Path::new(HOSTS_FILE));
+        sandbox.mounts.push(mount_text(directory, HOSTS_FILE, &hosts)?);
 
         let node = *self.address.borrow();
         let listen_address = match node {

@@ -29,7 +29,7 @@ pub(crate) struct Supervision {
     pub(crate) run: u64,
     /// The process.
     pub(crate) process: ProcessRecord,
-    /// Its port, unless it is standalone.
+    /// The port of the instance, unless the instance is standalone.
     pub(crate) port: Option<u16>,
     /// The start check, which is also used for later health checks. None while an adopted process is in no assignment.
     pub(crate) check: Option<StartCheck>,
@@ -40,15 +40,15 @@ pub(crate) struct Supervision {
 /// The stage at which supervision of a process begins.
 #[derive(Clone, Debug)]
 pub(crate) enum Stage {
-    /// It has not passed its start check yet.
+    /// The process has not passed its start check yet.
     Starting {
         /// True for a restart: an instance that has served before may run while it is unhealthy. The cause may be a
         /// database, which further restarts would not bring back.
         has_served: bool,
     },
-    /// It has passed its start check.
+    /// The process has passed its start check.
     Running {
-        /// Why it receives no requests, if it does not.
+        /// The reason why the instance receives no requests, if any.
         unready: Option<String>,
     },
 }
@@ -130,7 +130,7 @@ impl Supervision {
     }
 
     async fn watch_until_exit(&self, executor: &Executor) {
-        let mut end = std::pin::pin!(self.end(executor));
+        let mut end = std::pin::pin!(self.wait_for_end(executor));
         let address = executor.address.subscribe();
         let instance = self.instance;
         let run = self.run;
@@ -227,7 +227,7 @@ impl Supervision {
     }
 
     /// Waits until the process has ended, and reads how.
-    async fn end(&self, executor: &Executor) -> Option<End> {
+    async fn wait_for_end(&self, executor: &Executor) -> Option<End> {
         runs::wait(&self.process.shim).await;
         let run_directory = executor.directories.instance(self.instance).run();
         if !matches!(ExitRecord::read(&run_directory), Ok(Some(_))) {

@@ -3,7 +3,7 @@
 use common::application::Program;
 
 /// A word in the launch command, and the option of that program.
-const OPTIONS: [(&str, &str); 12] = [
+const BIND_OPTIONS: [(&str, &str); 12] = [
     ("http.server", "--bind ADDRESS"),
     ("runserver", "runserver ADDRESS:%(port)d"),
     ("gunicorn", "--bind ADDRESS:%(port)d"),
@@ -26,7 +26,7 @@ pub(super) fn of(program: &Program) -> Option<&'static str> {
     launch_command
         .split_ascii_whitespace()
         .map(|word| word.rsplit('/').next().unwrap_or(word))
-        .find_map(|word| OPTIONS.iter().find(|(name, _)| *name == word))
+        .find_map(|word| BIND_OPTIONS.iter().find(|(name, _)| *name == word))
         .map(|(_, option)| *option)
 }
 

@@ -40,7 +40,7 @@ impl CommandProbe {
     pub(super) async fn run(&self, secrets: &Secrets, timeout: Duration) -> Result<(), CommandFailure> {
         let not_started =
             |reason: String| CommandFailure { ending: format!("could not run: {reason}"), output: Vec::new() };
-        let (streams, output) = streams().map_err(|error| not_started(error.to_string()))?;
+        let (streams, output) = open_streams().map_err(|error| not_started(error.to_string()))?;
         let instance_spec = Specification::for_running_instance(&self.directory).await;
         let specification = Specification {
             arguments: self.arguments.clone(),
@@ -74,7 +74,7 @@ impl CommandProbe {
 }
 
 /// The streams of the command, and our end of its output.
-fn streams() -> io::Result<(Streams, File)> {
+fn open_streams() -> io::Result<(Streams, File)> {
     let (ours, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
     fcntl_setfl(&ours, OFlags::NONBLOCK)?;
     // An ordinary user may have used up the memory for pipes. The default size is enough for most checks.

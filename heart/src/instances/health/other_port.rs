@@ -19,7 +19,7 @@ use crate::machine::listening::ports_of;
 use crate::machine::processes::ProcessIdentity;
 
 /// The time between two checks of the instance's ports, and the longest time that a port may take to respond.
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The checks in a row that must find the same port. A program may open a port for its metrics just before the right
 /// port.
 const CHECKS_IN_A_ROW: u32 = 4;
@@ -38,7 +38,7 @@ pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
     let mut previous_port = None;
     let mut checks = 0;
     loop {
-        host::delay(INTERVAL).await;
+        host::delay(CHECK_INTERVAL).await;
         let other_port = only_other_http_port(shim, assigned).await;
         checks = if other_port == previous_port { checks + 1 } else { 1 };
         previous_port = other_port;
@@ -95,7 +95,7 @@ async fn serves_http_beside(shim: &ProcessIdentity, port: u16) -> bool {
 async fn serves_http(port: u16) -> bool {
     for address in [SocketAddr::from((Ipv4Addr::LOCALHOST, port)), SocketAddr::from((Ipv6Addr::LOCALHOST, port))] {
         let probe = Probe { address, hostname: None, path: "/favicon.ico" };
-        if matches!(timeout(INTERVAL, probe.send()).await, Ok(Ok(_))) {
+        if matches!(timeout(CHECK_INTERVAL, probe.send()).await, Ok(Ok(_))) {
             return true;
         }
     }

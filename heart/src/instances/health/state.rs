@@ -19,7 +19,7 @@ pub(crate) struct HealthState {
     is_ready: bool,
 }
 
-/// What a response changes.
+/// The effect of a response on the health of an instance.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Nothing.

@@ -25,7 +25,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::sandbox::open_below;
 
 /// The first bytes of an SQLite database.
-const SQLITE: &[u8; 16] = b"SQLite format 3\0";
+const SQLITE_MAGIC: &[u8; 16] = b"SQLite format 3\0";
 
 /// The most new databases that are reported: half of the paths that can be kept. Rails has four.
 const DATABASES_MAX: usize = PATHS_MAX / 2;
@@ -201,10 +201,10 @@ fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
 }
 
 fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
-    let mut header = [0; SQLITE.len()];
+    let mut header = [0; SQLITE_MAGIC.len()];
     let read = File::open(directory.written())
         .and_then(|root| open_below(&root, path, OFlags::NONBLOCK)?.read_exact(&mut header));
-    read.is_ok() && header == *SQLITE
+    read.is_ok() && header == *SQLITE_MAGIC
 }
 
 /// The [`covering_paths`] as plain text, without the files of an image that would be read as directories.

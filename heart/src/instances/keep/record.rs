@@ -25,7 +25,7 @@ use crate::sandbox::{KeptMounts, descriptor_path, open_below};
 pub(crate) const SIDECAR_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// The name of a copy until it is complete.
-const PARTIAL: &str = ".pm-saving";
+const PARTIAL_COPY_NAME: &str = ".pm-saving";
 
 /// Identifies a state of a file: its inode, its size, and the seconds and nanoseconds of its last change.
 type Stamp = (u64, u64, i64, i64);
@@ -155,9 +155,9 @@ pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes:
             // Until the sandbox makes the link, the file may be the image's own, which must never be saved.
             let files = match File::open(directory.written()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-                written => replacements(&written?, &path)?,
+                written => open_replacements(&written?, &path)?,
             };
-            record.links.insert(path.clone(), stamps(&files)?);
+            record.links.insert(path.clone(), read_stamps(&files)?);
         }
         record.volumes.insert(path.clone(), volume.stored_path());
         record.paths.push(path);
@@ -217,8 +217,8 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
     let store = File::open(&record.store)?;
     let mut has_saved = false;
     for (kept, saved_stamps) in record.links.clone() {
-        let files = replacements(&written, &kept)?;
-        let stamps = stamps(&files)?;
+        let files = open_replacements(&written, &kept)?;
+        let stamps = read_stamps(&files)?;
         let path = record.stored_path(&kept);
         if files.is_empty() || stamps == saved_stamps || inode_of_directory(&store, path).is_some() {
             continue;
@@ -246,7 +246,7 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
 }
 
 /// The file that an instance has put in place of a link, and the journals that it may have. Empty if the link is there.
-fn replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Option<File>)>> {
+fn open_replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Option<File>)>> {
     let path = path.relative();
     let Some(file) = regular_file(written, path)? else {
         return Ok(Vec::new());
@@ -262,8 +262,8 @@ fn replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Opt
     Ok(files)
 }
 
-fn stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
-    files.iter().filter_map(|(_, file)| file.as_ref()).map(stamp).collect()
+fn read_stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
+    files.iter().filter_map(|(_, file)| file.as_ref()).map(read_stamp).collect()
 }
 
 /// Opens a file of the instance; none if something else is there, such as the link.
@@ -281,7 +281,7 @@ pub(super) fn regular_file(written: &File, path: &Path) -> io::Result<Option<Fil
     Ok(Some(open_below(written, path, OFlags::NONBLOCK)?))
 }
 
-fn stamp(file: &File) -> io::Result<Stamp> {
+fn read_stamp(file: &File) -> io::Result<Stamp> {
     let metadata = file.metadata()?;
     Ok((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
 }
@@ -296,9 +296,9 @@ fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()
         return Ok(remove(name)?);
     };
 
-    remove(PARTIAL.as_ref())?;
+    remove(PARTIAL_COPY_NAME.as_ref())?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let mut copy = File::from(openat(parent, PARTIAL, flags, Mode::RUSR | Mode::WUSR)?);
+    let mut copy = File::from(openat(parent, PARTIAL_COPY_NAME, flags, Mode::RUSR | Mode::WUSR)?);
     io::copy(&mut original, &mut copy)?;
 
     let metadata = original.metadata()?;
@@ -307,7 +307,7 @@ fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()
     copy.set_times(FileTimes::new().set_modified(metadata.modified()?))?;
 
     copy.sync_all()?;
-    Ok(renameat(parent, PARTIAL, parent, name)?)
+    Ok(renameat(parent, PARTIAL_COPY_NAME, parent, name)?)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::record::KeepRecord;
-use super::retained::{RECOVERIES, RetainedInstance};
+use super::retained::{RECOVERY_COUNT, RetainedInstance};
 use super::written::{changes, is_one_of, strip_sidecar_suffix};
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::process::shim::{ExitRecord, ProcessRecord};
@@ -61,7 +61,7 @@ impl FileWriter {
         Ok(writers.collect())
     }
 
-    /// Its ID; none for release commands.
+    /// The ID of the instance that wrote the files; none for release commands.
     pub(super) fn instance(&self) -> Option<InstanceId> {
         self.directory.root().file_name()?.to_str()?.parse().ok()
     }
@@ -71,7 +71,7 @@ impl FileWriter {
         matches!((ProcessRecord::read(&run), ExitRecord::read(&run)), (Ok(Some(_)), Ok(None)))
     }
 
-    /// Its changes at a path that have not been carried over. Blocks.
+    /// The writer's changes at `path` that have not been carried over. Blocks.
     pub(crate) fn changes_at(&self, path: &KeptPath) -> Vec<(PathBuf, Metadata)> {
         if self.directory.has_image() != path.is_in_image() {
             return Vec::new();
@@ -104,7 +104,7 @@ impl Recovery {
     pub(crate) fn begin(store: &Path, user: Option<u32>) -> io::Result<Self> {
         let root = store.with_file_name("@filling");
         remove_if_present(&root)?;
-        *RECOVERIES.lock() += 1;
+        *RECOVERY_COUNT.lock() += 1;
         Ok(Self { preferred: None, root, user, copied: BTreeSet::new(), carried: Vec::new() })
     }
 
@@ -241,7 +241,7 @@ impl Recovery {
 
 impl Drop for Recovery {
     fn drop(&mut self) {
-        *RECOVERIES.lock() -= 1;
+        *RECOVERY_COUNT.lock() -= 1;
         if let Err(error) = remove_if_present(&self.root) {
             tracing::warn!(path = %self.root.display(), %error, "could not remove a copy of written files");
         }

@@ -29,7 +29,7 @@ const INSTANCES_MAX: usize = 1000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The number of recoveries in progress. Nothing expires meanwhile, because they would commit a part of the files.
-pub(super) static RECOVERIES: Mutex<usize> = Mutex::new(0);
+pub(super) static RECOVERY_COUNT: Mutex<usize> = Mutex::new(0);
 
 /// The record of a removed instance whose files are retained.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,7 +38,8 @@ pub(super) struct RetainedInstance {
     pub(super) instance_type: Option<InstanceTypeName>,
     removed: SystemTime,
     bytes: u64,
-    /// Its databases and keys. They are recorded before the removal, because finding them needs the release's files.
+    /// The instance's databases and keys. They are recorded before the removal, because finding them needs the
+    /// release's files.
     #[serde(default)]
     data_paths: Vec<KeptPath>,
 }
@@ -78,7 +79,7 @@ pub(crate) fn retain_release(directories: &Directories, application: Application
     move_to_retained(directories, &directories.build(job), &format!("release-{job}"), owner)
 }
 
-/// What retained files belong to.
+/// The owner of retained files.
 struct FileOwner {
     application: ApplicationId,
     /// Release commands have no type.
@@ -138,7 +139,7 @@ pub(crate) async fn enforce_limits(directories: Directories, shutdown: Cancellat
 /// Removes the files of `deleted` applications and those beyond the limits, and frees `missing_bytes` if the retained
 /// files are enough for that. Blocks.
 pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missing_bytes: u64) {
-    let recoveries = RECOVERIES.lock();
+    let recoveries = RECOVERY_COUNT.lock();
     let remove = |directory: &WorkDirectory| {
         // The record goes first, so that a partly removed directory is never carried over.
         let removed =

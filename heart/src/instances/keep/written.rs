@@ -17,7 +17,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// Caches: directories whose files programs can make again.
-const DISPOSABLE: [&str; 15] = [
+const CACHE_DIRECTORIES: [&str; 15] = [
     "__pycache__",
     "node_modules",
     "cache",
@@ -61,10 +61,10 @@ const BUILD_OUTPUT: [&str; 11] = [
 const GENERATED_FILES: [&str; 7] = ["js", "cjs", "mjs", "ts", "css", "map", "tsbuildinfo"];
 
 /// Extensions of files that no build generates.
-const DOCUMENTS: [&str; 6] = ["pdf", "docx", "xlsx", "odt", "csv", "zip"];
+const DOCUMENT_EXTENSIONS: [&str; 6] = ["pdf", "docx", "xlsx", "odt", "csv", "zip"];
 
 /// Extensions of programs and their sources.
-const CODE: [&str; 20] = [
+const CODE_EXTENSIONS: [&str; 20] = [
     "py", "rb", "php", "js", "cjs", "mjs", "jsx", "ts", "tsx", "go", "rs", "ex", "beam", "jar", "class", "dll", "so",
     "sh", "pl", "lua",
 ];
@@ -134,7 +134,7 @@ pub(crate) fn unkept_files(directory: &WorkDirectory, data_paths: &[KeptPath]) -
 /// copy of the package is older than the file with its size.
 pub(super) fn start_of(directory: &WorkDirectory) -> SystemTime {
     let markers = [directory.startup(), directory.package_size()];
-    markers.iter().filter_map(|marker| modified(marker).ok()).max().unwrap_or(SystemTime::UNIX_EPOCH)
+    markers.iter().filter_map(|marker| modification_time(marker).ok()).max().unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
 /// A path as `pm keep` takes it; none if it cannot be kept.
@@ -148,7 +148,7 @@ pub(super) fn kept_path(directory: &WorkDirectory, path: &Path) -> Option<KeptPa
     Some(if metadata.is_dir() { kept } else { kept.to_file() })
 }
 
-fn modified(path: &Path) -> io::Result<SystemTime> {
+fn modification_time(path: &Path) -> io::Result<SystemTime> {
     fs::metadata(path)?.modified()
 }
 
@@ -219,7 +219,7 @@ pub(super) fn is_disposable(directory: &WorkDirectory, path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_ascii_lowercase();
     let is_hidden_cache = name.as_bytes().starts_with(b".") && name.as_bytes().ends_with(b"cache");
     let is_system_directory = || directory.has_image() && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES);
-    is_one_of(path.file_name(), &DISPOSABLE) || is_hidden_cache || is_system_directory()
+    is_one_of(path.file_name(), &CACHE_DIRECTORIES) || is_hidden_cache || is_system_directory()
 }
 
 /// The files that may be data, among up to `limit` entries.
@@ -245,8 +245,8 @@ pub(super) fn is_written(directory: &WorkDirectory, path: &Path, metadata: &Meta
     metadata.modified().is_ok_and(|time| time > since && shipped != Some((time, metadata.len())))
 }
 
-/// Removes the entries that are still those of the package from a list, and returns them. A layer has none. A database
-/// has changed if its journal has.
+/// Removes the entries that are unchanged from the package from `entries`, and returns them. A layer has no such
+/// entries. A database counts as changed if its journal has changed.
 fn take_unchanged(directory: &WorkDirectory, entries: &mut Vec<(PathBuf, Metadata)>) -> Vec<(PathBuf, Metadata)> {
     if !directory.code().is_dir() {
         return Vec::new();
@@ -312,7 +312,7 @@ fn is_generated(file: &Path) -> bool {
     }
 
     let is_code = is_one_of(file.extension(), &GENERATED_FILES);
-    if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENTS) {
+    if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENT_EXTENSIONS) {
         let is_data = is_database(file) || is_below(&["data", "files", "upload", "uploads"]);
         return is_code || !is_data;
     }
@@ -339,7 +339,7 @@ pub(super) fn strip_sidecar_suffix(path: &Path) -> PathBuf {
 
 /// True if neither the package nor the image has a path.
 pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
-    match modified(&directory.package_size()) {
+    match modification_time(&directory.package_size()) {
         Ok(copied_at) if directory.code().is_dir() => directory
             .code()
             .join(path)
@@ -413,7 +413,7 @@ pub(super) fn has_only_data(directory: &WorkDirectory, path: &Path) -> bool {
 }
 
 fn is_code(file: &Path) -> bool {
-    is_one_of(file.extension(), &CODE)
+    is_one_of(file.extension(), &CODE_EXTENSIONS)
 }
 
 /// True if a directory below `root` has a file that `matches`.

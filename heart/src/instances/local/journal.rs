@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::Entry;
 
 /// Entries in JSON, by instance. An entry of a later version may have fields that this version ignores.
-const INSTANCES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("instances");
+const INSTANCES_TABLE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("instances");
 
 /// How many changes may wait for the disk: more than a node has instances, so the main loop never blocks.
 const QUEUE_LENGTH: usize = 8192;
@@ -163,7 +163,7 @@ fn load(path: &Path) -> Result<(Database, JournalContent), Error> {
 
 fn read_all(database: &Database) -> Result<Vec<(InstanceId, Vec<u8>)>, redb::Error> {
     let transaction = database.begin_read()?;
-    let table = match transaction.open_table(INSTANCES) {
+    let table = match transaction.open_table(INSTANCES_TABLE) {
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
         table => table?,
     };
@@ -247,7 +247,7 @@ fn encode(entry: &Entry) -> Vec<u8> {
 fn write(database: &Database, changes: &BTreeMap<InstanceId, Option<Entry>>) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
     {
-        let mut table = transaction.open_table(INSTANCES)?;
+        let mut table = transaction.open_table(INSTANCES_TABLE)?;
         for (instance, entry) in changes {
             match entry {
                 Some(entry) => {

@@ -44,7 +44,7 @@ pub enum Event {
         instance: InstanceId,
         /// The number of the run.
         run: u64,
-        /// Why it receives no requests, if it does not.
+        /// The reason why the instance receives no requests, if any.
         unready: Option<String>,
     },
     /// The health of a running process changed.
@@ -53,7 +53,7 @@ pub enum Event {
         instance: InstanceId,
         /// The number of the run.
         run: u64,
-        /// Why it receives no requests; none if it is healthy.
+        /// The reason why the instance receives no requests; none if it is healthy.
         unready: Option<String>,
     },
     /// A running process failed its start check, or stopped listening since.
@@ -62,7 +62,7 @@ pub enum Event {
         instance: InstanceId,
         /// The number of the run.
         run: u64,
-        /// What is wrong.
+        /// The cause of the failure.
         failure: Failure,
     },
     /// An instance exceeded its disk limit.
@@ -76,7 +76,7 @@ pub enum Event {
     DiskNearlyFull {
         /// The instance.
         instance: InstanceId,
-        /// Its main process at the time of the decision.
+        /// The instance's main process at the time of the decision.
         pid: Option<u32>,
         /// The explanation for users.
         failure: Failure,
@@ -99,9 +99,9 @@ pub enum Event {
         instance: InstanceId,
         /// The number of the run.
         run: u64,
-        /// Why it ended, for the report. None if it was told to end, or if its shim was killed too.
+        /// Why the process ended, for the report. None if it was told to end, or if its shim was killed too.
         failure: Option<Failure>,
-        /// True if its shim ended it because no pacemaker had responded for too long.
+        /// True if the shim ended the process because no pacemaker had responded for too long.
         was_cut_off: bool,
     },
     /// An instance's directory was deleted, or could not be.

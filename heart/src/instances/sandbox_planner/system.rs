@@ -9,7 +9,7 @@ use crate::runtimes;
 use crate::sandbox::{Mount, NODE_SETTINGS, SETTINGS};
 
 /// The node's system, without `/home`, `/root`, `/run`, `/srv`, `/tmp` and `/var`.
-const SYSTEM: [&str; 13] = [
+const SYSTEM_PATHS: [&str; 13] = [
     "/usr",
     "/bin",
     "/sbin",
@@ -31,7 +31,7 @@ const SYSTEM: [&str; 13] = [
 const OPT_DIR: &str = "/opt";
 
 /// Where to look for programs, which may be links to other directories.
-const PROGRAMS: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
+const PROGRAM_DIRECTORIES: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
 
 /// Often a link into the directory of the node's resolver, which has other files that it needs.
 const NAME_SERVERS: &str = "/etc/resolv.conf";
@@ -39,7 +39,7 @@ const NAME_SERVERS: &str = "/etc/resolv.conf";
 /// Toolchains that the system's directories link to. They are searched once, because that reads thousands of links.
 static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
     let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
-    PROGRAMS
+    PROGRAM_DIRECTORIES
         .iter()
         .flat_map(|directory| fs::read_dir(directory).into_iter().flatten().flatten())
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()))
@@ -53,7 +53,7 @@ static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What every sandbox shows.
+/// The mounts that every sandbox has.
 pub(super) fn mounts() -> impl Iterator<Item = Mount> {
     let opt_entries = fs::read_dir(OPT_DIR).into_iter().flatten().flatten().map(|entry| entry.path());
 
@@ -62,7 +62,7 @@ pub(super) fn mounts() -> impl Iterator<Item = Mount> {
     let mut toolchains = TOOLCHAINS.clone();
     toolchains.extend(installed.map(|program| toolchain(&program, &homes)));
 
-    SYSTEM
+    SYSTEM_PATHS
         .iter()
         .map(PathBuf::from)
         .chain(opt_entries)
@@ -82,7 +82,7 @@ pub(super) fn read_only_mount(path: PathBuf) -> Mount {
 }
 
 fn is_system(path: &Path) -> bool {
-    path.starts_with(OPT_DIR) || path.starts_with(SETTINGS) || SYSTEM.iter().any(|system| path.starts_with(system))
+    path.starts_with(OPT_DIR) || path.starts_with(SETTINGS) || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
 }
 
 /// The directory of the resolver's file, because the file is replaced when the machine changes networks. But never all

@@ -17,11 +17,11 @@ const BY_FAMILY: u16 = 20;
 /// `NLM_F_REQUEST | NLM_F_DUMP` of `linux/netlink.h`.
 const REQUEST_DUMP: u16 = 0x301;
 /// `NLMSG_ERROR`.
-const ERROR: u16 = 2;
+const MESSAGE_ERROR: u16 = 2;
 /// `NLMSG_DONE`.
-const DONE: u16 = 3;
+const MESSAGE_DONE: u16 = 3;
 /// `IPPROTO_TCP`.
-const TCP: u8 = 6;
+const PROTOCOL_TCP: u8 = 6;
 /// The bit for the state `TCP_LISTEN`, which has the number 10.
 const LISTEN_ONLY: u32 = 1 << 10;
 /// `struct nlmsghdr`.
@@ -108,7 +108,7 @@ fn request(family: AddressFamily, port: u16) -> [u8; REQUEST_BYTES] {
     bytes[6..8].copy_from_slice(&REQUEST_DUMP.to_ne_bytes());
     // The families' numbers are 2 and 10.
     bytes[HEADER_BYTES] = u8::try_from(family.as_raw()).expect("a family of IP fits");
-    bytes[HEADER_BYTES + 1] = TCP;
+    bytes[HEADER_BYTES + 1] = PROTOCOL_TCP;
     bytes[HEADER_BYTES + 4..HEADER_BYTES + 8].copy_from_slice(&LISTEN_ONLY.to_ne_bytes());
     bytes[HEADER_BYTES + 8..HEADER_BYTES + 10].copy_from_slice(&port.to_be_bytes());
     bytes
@@ -124,8 +124,8 @@ fn read_answer<T>(mut bytes: &[u8], read: Reader<T>, results: &mut Vec<T>) -> io
             bytes.get(HEADER_BYTES..length).ok_or_else(|| io::Error::other("the kernel's response is truncated"))?;
 
         match kind {
-            DONE => return Ok(true),
-            ERROR => return Err(refusal(payload)),
+            MESSAGE_DONE => return Ok(true),
+            MESSAGE_ERROR => return Err(refusal(payload)),
             _ => results.extend(read(payload)),
         }
         // Messages are aligned to four bytes.

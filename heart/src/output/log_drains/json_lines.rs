@@ -34,7 +34,7 @@ impl JsonLines {
 
     pub(super) async fn send(&self, batch: &[Excerpt]) -> Result<(), SendError> {
         let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
-        let response = request.body(body(batch)?).send().await;
+        let response = request.body(encode_batch(batch)?).send().await;
 
         match response.map_err(without_url)?.status() {
             status if status.is_success() => Ok(()),
@@ -46,7 +46,7 @@ impl JsonLines {
     }
 }
 
-fn body(batch: &[Excerpt]) -> io::Result<Vec<u8>> {
+fn encode_batch(batch: &[Excerpt]) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     for excerpt in batch {
         for line in &excerpt.lines {

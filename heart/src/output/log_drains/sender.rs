@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BUSY_BYTES: u64 = 32 << 10;
 const BUSY_LINES: u64 = 250;
 /// The timeout for connecting and sending one batch.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delays after failures. They stay short, because the logs rotate meanwhile.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
 
@@ -93,7 +93,7 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
                 continue;
             }
             Ok(batch) => {
-                let attempt = tokio::time::timeout(TIMEOUT, send(&drain, receiver.take(), &batch));
+                let attempt = tokio::time::timeout(SEND_TIMEOUT, send(&drain, receiver.take(), &batch));
                 let outcome = match attempt.await {
                     Ok(Ok(connection)) => {
                         receiver = Some(connection);

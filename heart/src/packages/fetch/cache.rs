@@ -36,7 +36,7 @@ pub(crate) struct PackageMetadata {
     pub(crate) bytes: u64,
     /// The boot in which it was unpacked.
     pub(crate) boot_id: String,
-    /// True if it is certainly on disk, so that it can be used after a reboot.
+    /// True if the package is certainly on disk, so that it can be used after a reboot.
     pub(crate) is_synced: bool,
 }
 
@@ -85,7 +85,7 @@ impl Packages {
     /// Blocks.
     pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, deleted: &[ApplicationId]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
-        let mut unused = self.unused(needed)?;
+        let mut unused = self.list_unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.last_used));
 
         layers::prune(&self.directories.all_layers(), 0);
@@ -108,7 +108,7 @@ impl Packages {
     /// Blocks.
     pub(super) fn evict_all(&self) -> io::Result<()> {
         let needed = self.needed.lock().clone();
-        for package in self.unused(&needed)? {
+        for package in self.list_unused(&needed)? {
             self.remove(&package.digest)?;
         }
         Ok(())
@@ -214,7 +214,7 @@ impl Packages {
         remove_if_present(&trash)
     }
 
-    fn unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
+    fn list_unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
         let mut unused = Vec::new();
         for digest in self.list_complete()? {
             if needed.contains(&digest) {

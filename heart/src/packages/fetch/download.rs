@@ -22,7 +22,7 @@ use crate::failure::{failure, failure_of};
 
 /// How many attempts in a row may fail without receiving a byte. With the delays between them, this is long enough for
 /// a pacemaker to restart or for a new leader to be elected.
-const ATTEMPTS: u32 = 6;
+const ATTEMPTS_MAX: u32 = 6;
 
 /// The delays between failed attempts.
 const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -39,7 +39,7 @@ struct DownloadTimeouts {
 
 /// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
 /// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
-const TIMEOUT: DownloadTimeouts =
+const DOWNLOAD_TIMEOUTS: DownloadTimeouts =
     DownloadTimeouts { response: Duration::from_secs(10), bytes: Duration::from_secs(20) };
 
 /// How much of a partial file to hash at once.
@@ -114,13 +114,13 @@ impl Packages {
 
         while partial.length < package.size {
             let length_before = partial.length;
-            match self.download_part(package, &mut partial, TIMEOUT).await {
+            match self.download_part(package, &mut partial, DOWNLOAD_TIMEOUTS).await {
                 Ok(()) => {}
                 Err(DownloadError::Permanent(failure)) => return Err(failure),
                 Err(DownloadError::Transient(failure)) => {
                     was_resumed |= partial.length > 0;
                     attempts = if partial.length > length_before { 1 } else { attempts + 1 };
-                    if attempts >= ATTEMPTS {
+                    if attempts >= ATTEMPTS_MAX {
                         return Err(failure);
                     }
                     host::delay(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
@@ -149,7 +149,7 @@ impl Packages {
             let bytes = bytes?;
             if partial.length + bytes.len() as u64 > package.size {
                 partial.discard().await.map_err(DownloadError::Permanent)?;
-                return Err(DownloadError::Permanent(damaged(package, "it is larger than expected")));
+                return Err(DownloadError::Permanent(damaged_failure(package, "it is larger than expected")));
             }
             partial.append(&bytes).await.map_err(|error| DownloadError::Permanent(disk(&error)))?;
             self.crash.at(CrashPoint::DuringFetch);
@@ -157,7 +157,7 @@ impl Packages {
 
         if partial.length == length_before {
             partial.discard().await.map_err(DownloadError::Permanent)?;
-            return Err(DownloadError::Permanent(damaged(package, "it is smaller than expected")));
+            return Err(DownloadError::Permanent(damaged_failure(package, "it is smaller than expected")));
         }
         Ok(())
     }
@@ -185,7 +185,7 @@ impl Partial {
             return Ok(self.path);
         }
         self.discard().await?;
-        Err(damaged(package, "its digest is wrong"))
+        Err(damaged_failure(package, "its digest is wrong"))
     }
 
     /// Deletes the file, so that the next attempt starts from the beginning.
@@ -219,7 +219,7 @@ fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
     }
 }
 
-fn damaged(package: &PackageReference, reason: &str) -> Failure {
+fn damaged_failure(package: &PackageReference, reason: &str) -> Failure {
     failure(FailureCode::PackageDamaged, format!("package {} is damaged: {reason}", package.digest))
 }
 

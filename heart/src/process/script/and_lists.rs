@@ -9,14 +9,14 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 /// A command whose failure is an answer, as in `[ -f x ] && b`. It may have variables and a path in front.
-static TEST: LazyLock<Regex> = LazyLock::new(|| {
+static TEST_COMMAND: LazyLock<Regex> = LazyLock::new(|| {
     let always = r"(\[\[?|!|test|command -v|which|type|hash|cmp)\s|\(\(";
     let quiet = r"([efp]?grep|ls|diff|id)\b.*\s(-[a-zA-Z]*q|--quiet|&?> ?/dev/null)";
     Regex::new(&format!(r"^(\w+=\S* +)*(/\S*/)?({always}|{quiet})")).expect("it is valid")
 });
 
 /// A list that ends with one of these commands expects failures, as in `a && break` in a loop of attempts.
-const JUMPS: [&str; 4] = ["break", "continue", "return", "exit"];
+const JUMP_COMMANDS: [&str; 4] = ["break", "continue", "return", "exit"];
 
 /// The operators, each before the shorter operators that it begins with.
 const OPERATORS: &str = "&& || ;;& ;; ;& |& <<< <<- << <& >& &> >| < > ; & | ( ) \n";
@@ -56,7 +56,7 @@ struct ScriptReader<'a> {
     delimiters: Vec<String>,
     /// The start of the last command.
     command: usize,
-    /// True if the last command is one of the [`JUMPS`], and does not handle a failure.
+    /// True if the last command is one of the [`JUMP_COMMANDS`], and does not handle a failure.
     is_jump: bool,
     edits: Vec<(Range<usize>, String)>,
 }
@@ -76,7 +76,7 @@ impl<'a> ScriptReader<'a> {
 
         loop {
             let end = self.position();
-            let (position, token) = self.token(depth)?;
+            let (position, token) = self.next_token(depth)?;
             let is_closer = token == closer && (at_command || matches!(token, "" | ")" | "]]"));
             let is_keyword = at_command && matches!(token, "then" | "elif" | "else" | "do");
             match token {
@@ -95,9 +95,9 @@ impl<'a> ScriptReader<'a> {
                 }
                 "&&" => conditions.push(Condition {
                     range: start.take()?..position,
-                    is_test: TEST.is_match(&self.script[self.command..position]),
+                    is_test: TEST_COMMAND.is_match(&self.script[self.command..position]),
                 }),
-                // All that comes before is one condition, whose failure is handled.
+                // Everything before `||` is one condition, whose failure is handled.
                 "||" => {
                     start = conditions.first().map(|first| first.range.start).or(start);
                     conditions.clear();
@@ -108,7 +108,7 @@ impl<'a> ScriptReader<'a> {
                         self.delimiters.push(token.replace(['\'', '"', '\\'], ""));
                     } else if at_command && previous != "!" {
                         self.command = position;
-                        self.is_jump = JUMPS.contains(&token) && previous != "||";
+                        self.is_jump = JUMP_COMMANDS.contains(&token) && previous != "||";
                     }
                     let closer = closer_of(token).filter(|closer| at_command || *closer == ")");
                     if let Some(closer) = closer {
@@ -130,7 +130,7 @@ impl<'a> ScriptReader<'a> {
 
     /// Adds the edits for a list that ends at `end`.
     fn rewrite(&mut self, conditions: &[Condition], end: usize, depth: usize) {
-        // The status of the last list is that of the script, so there a false test must give 0.
+        // The last list determines the script's exit status, so a false test in that list must give 0.
         let is_last = depth == 0 && self.rest.trim_start().is_empty();
         for Condition { range, is_test } in conditions.iter().rev() {
             let ending = if !is_test && !self.is_jump {
@@ -151,7 +151,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Reads the next word or operator, and returns it with its position.
-    fn token(&mut self, depth: usize) -> Option<(usize, &'a str)> {
+    fn next_token(&mut self, depth: usize) -> Option<(usize, &'a str)> {
         while self.skip(" ") || self.skip("\t") || self.skip("\\\n") {}
         if self.skip("#") {
             self.rest = self.rest.trim_start_matches(|letter| letter != '\n');
@@ -163,7 +163,7 @@ impl<'a> ScriptReader<'a> {
         } else if self.rest.starts_with("((") && self.skip("(") {
             self.text_until(")", depth)?;
         } else if self.skip("<(") || self.skip(">(") {
-            self.substitution(depth)?;
+            self.skip_substitution(depth)?;
         } else if !OPERATORS.split(' ').any(|operator| self.skip(operator)) {
             while self.rest.starts_with(|letter| !" \t\n;&|<>()".contains(letter)) {
                 self.word_part("", depth)?;
@@ -190,12 +190,12 @@ impl<'a> ScriptReader<'a> {
 
     /// Skips a character, with the quotation or expansion that it opens. `closer` ends the surrounding text.
     fn word_part(&mut self, closer: &str, depth: usize) -> Option<()> {
-        match self.letter()? {
+        match self.next_char()? {
             _ if depth > DEPTH_MAX => return None,
-            '\\' => self.letter().map(drop)?,
+            '\\' => self.next_char().map(drop)?,
             _ if matches!(closer, "'" | "`") => {}
             '$' if self.rest.starts_with("((") && self.skip("(") => self.text_until(")", depth)?,
-            '$' if self.skip("(") => self.substitution(depth)?,
+            '$' if self.skip("(") => self.skip_substitution(depth)?,
             '$' if self.skip("{") => self.text_until("}", depth)?,
             '`' => self.text_until("`", depth)?,
             _ if closer == "\"" => {}
@@ -209,7 +209,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Skips commands whose output becomes an argument. Their failures do not stop the script.
-    fn substitution(&mut self, depth: usize) -> Option<()> {
+    fn skip_substitution(&mut self, depth: usize) -> Option<()> {
         let edit_count = self.edits.len();
         let outer_command = self.command;
         let outer_is_jump = self.is_jump;
@@ -222,7 +222,7 @@ impl<'a> ScriptReader<'a> {
         Some(())
     }
 
-    fn letter(&mut self) -> Option<char> {
+    fn next_char(&mut self) -> Option<char> {
         let mut letters = self.rest.chars();
         let letter = letters.next()?;
         self.rest = letters.as_str();

@@ -7,10 +7,10 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-const ELF: &[u8] = b"\x7fELF";
+const ELF_MAGIC: &[u8] = b"\x7fELF";
 
 /// The first bytes of programs for other systems.
-const FOREIGN: [(&[u8], &str); 3] =
+const FOREIGN_MAGICS: [(&[u8], &str); 3] =
     [(b"MZ", "Windows"), (b"\xcf\xfa\xed\xfe", "macOS"), (b"\xca\xfe\xba\xbe\0\0\0", "macOS")];
 
 /// The offsets of the processor and of the address size in the header.
@@ -19,7 +19,7 @@ const CLASS_OFFSET: usize = 4;
 const CLASS_64: u8 = 2;
 
 /// The processors of servers and developers' machines, by their number in the header.
-const MACHINES: [(u16, &str); 7] = [
+const PROCESSOR_NAMES: [(u16, &str); 7] = [
     (3, "x86 with 32 bits"),
     (21, "POWER"),
     (22, "s390"),
@@ -30,19 +30,19 @@ const MACHINES: [(u16, &str); 7] = [
 ];
 
 /// The type of the segment that names the loader.
-const INTERPRETER: u32 = 3;
+const INTERPRETER_SEGMENT: u32 = 3;
 
 /// The longest path of a loader that the kernel accepts.
 const LOADER_MAX_BYTES: u64 = 4096;
 
 /// True if a file with this beginning is a compiled program, for any system.
 pub(super) fn is_binary(start: &[u8]) -> bool {
-    start.starts_with(ELF) || FOREIGN.iter().any(|(magic, _)| start.starts_with(magic))
+    start.starts_with(ELF_MAGIC) || FOREIGN_MAGICS.iter().any(|(magic, _)| start.starts_with(magic))
 }
 
 /// Why the program cannot run here; `None` if there is no visible reason.
 pub(super) fn diagnose(path: &Path, start: &[u8]) -> Option<String> {
-    if let Some((_, system)) = FOREIGN.iter().find(|(magic, _)| start.starts_with(magic)) {
+    if let Some((_, system)) = FOREIGN_MAGICS.iter().find(|(magic, _)| start.starts_with(magic)) {
         return Some(format!("was built for {system}: build it for Linux"));
     }
 
@@ -52,7 +52,7 @@ pub(super) fn diagnose(path: &Path, start: &[u8]) -> Option<String> {
         return Some(format!("was built for {}, but this node has {}", machine_name(machine), machine_name(native)));
     }
 
-    let loader = loader(path, start).ok()??;
+    let loader = read_loader(path, start).ok()??;
     if Path::new(&loader).exists() {
         return None;
     }
@@ -70,14 +70,14 @@ fn native_machine() -> io::Result<u16> {
 }
 
 fn machine_name(machine: u16) -> String {
-    match MACHINES.iter().find(|(number, _)| *number == machine) {
+    match PROCESSOR_NAMES.iter().find(|(number, _)| *number == machine) {
         Some((_, name)) => (*name).to_owned(),
         None => format!("another processor (number {machine})"),
     }
 }
 
 /// The loader that a program needs; none for a static program.
-fn loader(path: &Path, start: &[u8]) -> io::Result<Option<String>> {
+fn read_loader(path: &Path, start: &[u8]) -> io::Result<Option<String>> {
     let file = File::open(path)?;
     let is_64 = start.get(CLASS_OFFSET) == Some(&CLASS_64);
 
@@ -94,7 +94,7 @@ fn loader(path: &Path, start: &[u8]) -> io::Result<Option<String>> {
     for index in 0..u64::from(count) {
         let mut segment = vec![0; usize::from(length)];
         file.read_exact_at(&mut segment, table + index * u64::from(length))?;
-        if read_u32(&segment, 0) != Some(u64::from(INTERPRETER)) {
+        if read_u32(&segment, 0) != Some(u64::from(INTERPRETER_SEGMENT)) {
             continue;
         }
 

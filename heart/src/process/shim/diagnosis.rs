@@ -46,7 +46,7 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
     match find(program, specification) {
         Some(path) => diagnose(&path, specification, INTERPRETERS_MAX),
         None if program.contains('/') => Some(format!("there is no file `{program}`")),
-        None => Some(missing(program, specification)),
+        None => Some(describe_missing(program, specification)),
     }
 }
 
@@ -65,7 +65,7 @@ fn find(program: &str, specification: &Specification) -> Option<PathBuf> {
 }
 
 /// Describes a program that cannot be found, with a suggestion if possible.
-fn missing(program: &str, specification: &Specification) -> String {
+fn describe_missing(program: &str, specification: &Specification) -> String {
     let mut text = format!("there is no `{program}` in the PATH of this node, {}", launch::path(specification));
     let newer = format!("{program}3");
     if find(&newer, specification).is_some() {
@@ -76,7 +76,7 @@ fn missing(program: &str, specification: &Specification) -> String {
     text
 }
 
-/// What is wrong with an existing file, or with what it needs.
+/// Describes what is wrong with an existing file, or with a file that it needs.
 fn diagnose(path: &Path, specification: &Specification, interpreters_left: usize) -> Option<String> {
     let name = path.strip_prefix(&specification.directory).unwrap_or(path).display();
     let file = specification.host_path(path);
@@ -188,7 +188,7 @@ fn diagnose_env(name: &str, argument: &str, specification: &Specification) -> Op
     if find(program, specification).is_some() {
         return None;
     }
-    Some(format!("`{name}` asks for `{program}` in its first line, but {}", missing(program, specification)))
+    Some(format!("`{name}` asks for `{program}` in its first line, but {}", describe_missing(program, specification)))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ static DEFAULT_ACTION: [u64; 16] = [0; 16];
 const INTO_GROUP: u64 = 1 << 33;
 
 /// The exit code of a process that has executed nothing. It is never read.
-const FAILURE: i32 = 1;
+const FAILURE_EXIT_CODE: i32 = 1;
 
 /// The side of a fork on which the caller is.
 pub(super) enum ForkSide {
@@ -79,7 +79,7 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
 /// Exits a child that could not become an application, without running its parent's cleanup.
 pub(super) fn end() -> ! {
     // SAFETY: this exits the process without running registered handlers.
-    unsafe { libc::_exit(FAILURE) }
+    unsafe { libc::_exit(FAILURE_EXIT_CODE) }
 }
 
 /// Lets the kernel reap the children of this process.

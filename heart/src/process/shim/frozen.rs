@@ -21,7 +21,7 @@ use super::tree::signal;
 use crate::machine::processes::{ProcessStat, children, sleep};
 
 /// The argument of `pm shim` that starts the guard.
-pub(super) const GUARD: &str = "thaw";
+pub(super) const GUARD_ARGUMENT: &str = "thaw";
 /// The children of a shim that are not the application's.
 const OWN_PROCESSES: [&str; 2] = ["pm-keeper\n", "pm-forwarder\n"];
 
@@ -42,7 +42,7 @@ pub(crate) struct FrozenProcesses {
 impl FrozenProcesses {
     /// Blocks until all processes of these runs have stopped.
     pub(crate) fn stop(runs: &[ProcessRecord], pm: &Path, deadline: Instant) -> io::Result<Self> {
-        let guard = Command::new(pm).args(["shim", GUARD]).stdin(Stdio::piped()).process_group(0).spawn()?;
+        let guard = Command::new(pm).args(["shim", GUARD_ARGUMENT]).stdin(Stdio::piped()).process_group(0).spawn()?;
         let mut frozen = Self { stopped: Vec::new(), seen: BTreeSet::new(), guard };
 
         // Orphans move to a parent that the walk has passed, so it is repeated until it finds nothing new.

@@ -17,10 +17,10 @@ use crate::sandbox::FIRST_OFFSET;
 use crate::sandbox::network::Network;
 
 /// The number of pairs that fit into the subnet, before the addresses of peers.
-const PAIRS: u32 = (PEERS.to_bits() - SUBNET.to_bits()) / 2;
+const PAIR_COUNT: u32 = (PEERS.to_bits() - SUBNET.to_bits()) / 2;
 
 /// The most attempts to find a free pair. The first number depends on the shim's PID, and is nearly always free.
-const TRIES: u32 = 256;
+const ATTEMPTS_MAX: u32 = 256;
 /// The MTU of Ethernet, which the internet does not exceed.
 const MTU_MAX: u32 = 1500;
 /// The settings of interfaces that a new network copies from the machine. With them, it would ignore the machine's ARP
@@ -32,12 +32,12 @@ const ARP_FILTERS: [&str; 3] = ["rp_filter", "arp_filter", "arp_ignore"];
 pub(super) const VISITOR: Ipv4Addr = Ipv4Addr::new(192, 168, 255, 254);
 
 /// The networks in which the other nodes usually are.
-const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15"];
+const PRIVATE_NETWORKS: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15"];
 
 /// Connects the network of a process to the machine's. Returns the commands of `ip` for the inner end.
 pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
     let mtu = outgoing_mtu().unwrap_or(MTU_MAX).min(MTU_MAX);
-    for number in (pid..pid + TRIES).map(|number| number % PAIRS) {
+    for number in (pid..pid + ATTEMPTS_MAX).map(|number| number % PAIR_COUNT) {
         let name = format!("{INTERFACE_PREFIX}{number}");
         let [outer, inner] = [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
         let [outer_mac, inner_mac] = [0, 1].map(|end| hardware_address(2 * number + end));
@@ -123,7 +123,7 @@ pub(super) fn commands_inside(network: &Network) -> String {
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
     // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.
     let neighbors =
-        PRIVATE.iter().copied().chain(node.as_deref()).map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
+        PRIVATE_NETWORKS.iter().copied().chain(node.as_deref()).map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
     // Clouds hand out the machine's credentials at the last address.
     for target in neighbors.chain([format!("{SUBNET}/16"), "169.254.169.254 ipproto 6 dport 80".to_owned()]) {
         writeln!(commands, "rule add to {target} prohibit").expect("writing to a String cannot fail");

@@ -48,7 +48,7 @@ const BOOT_ID_BYTES: usize = 16;
 /// Magic number, boot ID, expiry, checksum.
 const RECORD_BYTES: usize = 8 + BOOT_ID_BYTES + 8 + 8;
 /// How often to read: a read during a write may return parts of both records, but the next read does not.
-const READS: usize = 3;
+const READ_ATTEMPTS: usize = 3;
 
 /// The heart's side of the lease.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl AsFd for LeaseWatcher {
 /// When the lease expires; `None` if the file has no lease of this boot.
 fn read(file: &File, boot: &[u8; BOOT_ID_BYTES]) -> io::Result<Option<BootTime>> {
     let mut record = [0; RECORD_BYTES];
-    for _ in 0..READS {
+    for _ in 0..READ_ATTEMPTS {
         match file.read_exact_at(&mut record, 0) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),

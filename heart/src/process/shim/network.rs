@@ -20,7 +20,7 @@ use super::launch::die_with_parent;
 use crate::sandbox::network::Network;
 
 /// The forwarder's response if the network works. Anything else is a message.
-const READY: &str = "ready";
+const READY_RESPONSE: &str = "ready";
 
 /// A forwarder that waits for the network of its shim.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl WaitingForwarder {
 
         let mut response = String::new();
         self.0.read_to_string(&mut response)?;
-        if response == READY {
+        if response == READY_RESPONSE {
             return Ok(());
         }
         Err(io::Error::other(format!("could not set up its network: {response}")))
@@ -68,7 +68,7 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
 
     let forwarder = set_up(network, shim);
     let response = match &forwarder {
-        Ok(_) => READY.to_owned(),
+        Ok(_) => READY_RESPONSE.to_owned(),
         Err(error) => error.to_string(),
     };
     socket.write_all(response.as_bytes())?;

@@ -22,7 +22,7 @@ use crate::machine::processes::{ProcessIdentity, ProcessStat, all_processes, boo
 const SCANS_MAX: usize = 64;
 
 /// The time limit for everything. It takes only a moment, unless a process replaces itself faster than it is found.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Kills everything that is left of the run of `instance` in `run_directory` after its shim was killed.
 ///
@@ -126,12 +126,12 @@ fn kill_run(record: Option<&ProcessRecord>, marker: Option<&str>) -> io::Result<
 }
 
 fn kill_marked(markers: &RunMarkers) -> io::Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIME_LIMIT;
     loop {
         let mut stopped = BTreeMap::new();
         for _ in 0..SCANS_MAX {
             let unstopped: Vec<(u32, ProcessStat)> =
-                markers.marked()?.into_iter().filter(|(pid, _)| !stopped.contains_key(pid)).collect();
+                markers.find_marked()?.into_iter().filter(|(pid, _)| !stopped.contains_key(pid)).collect();
             if unstopped.is_empty() {
                 break;
             }
@@ -170,7 +170,7 @@ struct RunMarkers {
 }
 
 impl RunMarkers {
-    fn marked(&self) -> io::Result<Processes> {
+    fn find_marked(&self) -> io::Result<Processes> {
         let mut processes: Processes = all_processes()?.into_iter().filter(|(_, stat)| !stat.is_dead()).collect();
         let own_pid = std::process::id();
         let mut marked: BTreeSet<u32> =

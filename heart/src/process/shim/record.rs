@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::machine::processes::ProcessIdentity;
 use crate::sandbox::LimitEvents;
 
-const PROCESS: &str = "process.json";
-const EXIT: &str = "exit.json";
+const PROCESS_FILE: &str = "process.json";
+const EXIT_FILE: &str = "exit.json";
 
 /// The processes of a run, written once the application has been executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,23 +92,23 @@ impl ProcessRecord {
     /// # Errors
     /// If the file exists, but is unreadable or invalid.
     pub fn read(run_directory: &Path) -> io::Result<Option<Self>> {
-        read(&run_directory.join(PROCESS))
+        read(&run_directory.join(PROCESS_FILE))
     }
 
     /// When the record was written: right after the application was executed, unless the disk was full.
     pub(crate) fn written(run_directory: &Path) -> io::Result<SystemTime> {
-        fs::metadata(run_directory.join(PROCESS))?.modified()
+        fs::metadata(run_directory.join(PROCESS_FILE))?.modified()
     }
 
     /// Writes the record.
     pub(crate) fn write(&self, run_directory: &Path) -> io::Result<()> {
-        write(self, run_directory, PROCESS)
+        write(self, run_directory, PROCESS_FILE)
     }
 
     /// Removes the record, unless it belongs to another run.
     pub(crate) fn remove(&self, run_directory: &Path) -> io::Result<()> {
         match Self::read(run_directory)? {
-            Some(record) if record == *self => remove_file_if_present(&run_directory.join(PROCESS)),
+            Some(record) if record == *self => remove_file_if_present(&run_directory.join(PROCESS_FILE)),
             _ => Ok(()),
         }
     }
@@ -120,19 +120,19 @@ impl ExitRecord {
     /// # Errors
     /// If the file exists, but is unreadable or invalid.
     pub fn read(run_directory: &Path) -> io::Result<Option<Self>> {
-        read(&run_directory.join(EXIT))
+        read(&run_directory.join(EXIT_FILE))
     }
 
     /// Writes the record.
     pub(crate) fn write(&self, run_directory: &Path) -> io::Result<()> {
-        write(self, run_directory, EXIT)
+        write(self, run_directory, EXIT_FILE)
     }
 }
 
 /// Removes the records of an earlier run.
 pub(crate) fn remove_all(run_directory: &Path) -> io::Result<()> {
-    remove_file_if_present(&run_directory.join(PROCESS))?;
-    remove_file_if_present(&run_directory.join(EXIT))
+    remove_file_if_present(&run_directory.join(PROCESS_FILE))?;
+    remove_file_if_present(&run_directory.join(EXIT_FILE))
 }
 
 fn read<Record: DeserializeOwned>(path: &Path) -> io::Result<Option<Record>> {

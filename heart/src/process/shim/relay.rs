@@ -11,11 +11,11 @@ use tokio::sync::Semaphore;
 
 /// A listener accepts this many connections at once, or a quarter of the process's files if that is more, as for a
 /// tunnel. A forwarder's memory does not count towards its instance's limit.
-const CONNECTIONS: u32 = 16_384;
+const CONNECTIONS_MAX: u32 = 16_384;
 /// The delay after a failure to accept, which usually means that no file descriptors are left.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The probes of an idle connection. A program's own probes end at the relay, so the relay must find a dead machine.
-const PROBES: TcpKeepalive =
+const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5));
 
 /// Runs `handle` for each connection, forever. A failure closes the connection, and its client reports that.
@@ -25,7 +25,7 @@ where
     Handled: Future<Output = io::Result<()>> + Send + 'static,
 {
     let file_limit = getrlimit(Resource::Nofile).current.and_then(|file_limit| u32::try_from(file_limit).ok());
-    let permits = Arc::new(Semaphore::new(CONNECTIONS.max(file_limit.unwrap_or(0) / 4) as usize));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX.max(file_limit.unwrap_or(0) / 4) as usize));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = accept().await else {
             host::delay(ACCEPT_DELAY).await;
@@ -51,7 +51,7 @@ pub(super) async fn join(mut client: Stream, server: io::Result<Stream>) -> io::
 pub(super) fn configure(socket: &SockRef<'_>) {
     // These fail only for a connection that has ended, which the copy notices.
     socket.set_tcp_nodelay(true).ok();
-    socket.set_tcp_keepalive(&PROBES).ok();
+    socket.set_tcp_keepalive(&KEEPALIVE).ok();
 }
 
 /// Copies in both directions. A failure resets both connections, so that neither side mistakes it for the end.

@@ -28,7 +28,7 @@ use super::start_request::LaunchRequest;
 use super::streams::Streams;
 
 /// How many servers to try. One server may have been killed by accident, but not several in a row.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 /// How long to wait until the server accepts a request, or a shim responds. Longer waits mean that the disk has
 /// failed.
@@ -87,12 +87,12 @@ impl Spawner {
     /// # Errors
     /// If the shim itself failed.
     pub fn spawn(&self, request: &LaunchRequest) -> Result<Started, SpawnError> {
-        for _ in 0..ATTEMPTS {
-            let control = self.control()?;
+        for _ in 0..ATTEMPTS_MAX {
+            let control = self.connect_to_server()?;
             if let Some(started) = request_start(&control, request)? {
                 return Ok(started);
             }
-            self.discard(&control);
+            self.discard_server(&control);
             // If the shim was killed before it could respond, there may be records and processes of its run.
             orphans::kill_recorded(&request.run_directory, Some(&request.marker))
                 .and_then(|()| record::remove_all(&request.run_directory))
@@ -102,7 +102,7 @@ impl Spawner {
     }
 
     /// The connection to the server, which is executed if it is not running.
-    fn control(&self) -> Result<Arc<OwnedFd>, SpawnError> {
+    fn connect_to_server(&self) -> Result<Arc<OwnedFd>, SpawnError> {
         let mut server = self.lock();
         if let Some(server) = &*server {
             return Ok(Arc::clone(&server.control));
@@ -139,7 +139,7 @@ impl Spawner {
     }
 
     /// Drops the server behind `control`, unless another thread has already done so.
-    fn discard(&self, control: &Arc<OwnedFd>) {
+    fn discard_server(&self, control: &Arc<OwnedFd>) {
         let mut server = self.lock();
         if server.as_ref().is_some_and(|server| Arc::ptr_eq(&server.control, control)) {
             *server = None;

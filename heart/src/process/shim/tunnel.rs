@@ -121,21 +121,21 @@ impl Tunnel {
 
     async fn handle(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
         if client.local_addr()?.ip().to_canonical().is_loopback() {
-            self.encrypt(client).await
+            self.serve_outgoing(client).await
         } else {
-            self.decrypt(client).await
+            self.serve_incoming(client).await
         }
     }
 
     /// Continues a connection that a program on this machine has made to an instance on another.
-    async fn encrypt(&self, client: TcpStream) -> io::Result<()> {
+    async fn serve_outgoing(&self, client: TcpStream) -> io::Result<()> {
         let wanted = relay::original_destination(&client)?;
         let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_encrypted(wanted)).await;
         relay::join(Stream::Left(client), server.map_err(io::Error::from).flatten()).await
     }
 
     /// Serves the requests of another node, for as long as that node is a member of the cluster.
-    async fn decrypt(&self, socket: TcpStream) -> io::Result<()> {
+    async fn serve_incoming(&self, socket: TcpStream) -> io::Result<()> {
         let tls = self.dialer.tls()?;
         let local_address = socket.local_addr()?.ip().to_canonical();
         relay::configure(&SockRef::from(&socket));

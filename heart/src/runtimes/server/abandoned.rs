@@ -10,7 +10,7 @@ use std::process::Command;
 use common::manifest::service::ADMINISTRATOR;
 use host::{TCP_TABLES, tcp_sockets};
 
-use super::{PASSWORD, run, variable};
+use super::{PASSWORD_VARIABLE, run, variable};
 
 /// The state of a connection that only the other side has closed.
 const CLOSE_WAIT: u8 = 0x08;
@@ -27,7 +27,7 @@ pub(super) fn end(port: &str) -> io::Result<()> {
                 "SET @statement = (SELECT CONCAT('KILL ', id) FROM information_schema.processlist WHERE host = \
                  '{client}'); EXECUTE IMMEDIATE COALESCE(@statement, 'DO 0')"
             ))
-            .env("MYSQL_PWD", variable(PASSWORD)?))?;
+            .env("MYSQL_PWD", variable(PASSWORD_VARIABLE)?))?;
     }
     Ok(())
 }

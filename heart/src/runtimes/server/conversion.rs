@@ -12,22 +12,22 @@ use common::manifest::extensions::package;
 use common::manifest::service::ADMINISTRATOR;
 use host::remove_if_present;
 
-use super::postgres::{LIVE, initdb, major_of_data, program_for};
-use super::{PASSWORD, ServerSettings, input, run};
+use super::postgres::{LIVE_DIRECTORY, initdb, major_of_data, program_for};
+use super::{PASSWORD_VARIABLE, ServerSettings, input, run};
 
 /// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
-const PRIVATE: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
+const PRIVATE_SERVER_OPTIONS: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
 /// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
-const TIMEOUT: &str = "86400";
+const TIMEOUT_SECONDS: &str = "86400";
 /// Overrides settings that an application may have given its database.
-pub(super) const SESSION: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
+pub(super) const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
     -c default_transaction_read_only=off";
 /// Removes databases whose `DROP` was interrupted, which PostgreSQL marks with this limit. `pg_upgrade` refuses them.
 const FINISH_DROPS: &str =
     r"SELECT format('DROP DATABASE %I', datname) FROM pg_database WHERE datconnlimit = -2 \gexec";
 /// Prints one line per row of each table and of large objects. Unlike a query, `COPY` calls no function of the
 /// application, which would run as a superuser.
-const ROWS: &str = r"
+const ROWS_SCRIPT: &str = r"
 SELECT DISTINCT ON (c.oid) format('COPY %s (%I) TO STDOUT', c.oid::regclass, attname)
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
 WHERE relkind = 'r' AND relpersistence <> 't' AND (c.oid >= 16384 OR relname = 'pg_largeobject')
@@ -35,7 +35,7 @@ ORDER BY c.oid, attnum \gexec
 ";
 /// Rebuilds indexes whose order may have changed with the libraries of the new programs: those with a collation other
 /// than `C` (950) and `POSIX` (951). PostgreSQL knows whether the database's collation (100) has changed.
-pub(super) const REINDEX: &str = r"
+pub(super) const REINDEX_SCRIPT: &str = r"
 SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) AS changed
 FROM pg_database WHERE datname = current_database() \gset
 SELECT format('REINDEX INDEX %s', c.oid::regclass) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
@@ -47,7 +47,7 @@ SELECT format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database())
 const COLLATION_VERSIONS: u32 = 15;
 /// Gathers the statistics that `pg_upgrade` does not copy. If this fails for a table, the data is still intact, and
 /// autovacuum tries again.
-const ANALYZE: &str = r"
+const ANALYZE_SCRIPT: &str = r"
 \set ON_ERROR_STOP off
 SELECT format('ANALYZE %s', oid::regclass) FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm', 'p') \gexec
 ";
@@ -65,7 +65,7 @@ struct Installation<'a> {
 
 /// Creates `copy` from the live data, which is not changed.
 pub(super) fn convert(settings: &ServerSettings, copy: &Path, new_major: u32) -> io::Result<()> {
-    let live = settings.data.join(LIVE);
+    let live = settings.data.join(LIVE_DIRECTORY);
     let old = Installation::new(settings, &live, major_of_data(&live)?)?;
     let new = Installation::new(settings, copy, new_major)?;
 
@@ -94,9 +94,9 @@ pub(super) fn convert(settings: &ServerSettings, copy: &Path, new_major: u32) ->
 
         for database in rows_after.keys() {
             if new_major >= COLLATION_VERSIONS {
-                new.query(database, REINDEX)?;
+                new.query(database, REINDEX_SCRIPT)?;
             }
-            new.query(database, ANALYZE)?;
+            new.query(database, ANALYZE_SCRIPT)?;
         }
         Ok(())
     })
@@ -111,7 +111,7 @@ impl<'a> Installation<'a> {
         let mut command = Command::new(self.program.with_file_name(name));
         command
             .current_dir(env::temp_dir())
-            .env_remove(PASSWORD)
+            .env_remove(PASSWORD_VARIABLE)
             .env("PGHOST", env::temp_dir())
             .env("PGUSER", ADMINISTRATOR)
             .env("PGPASSWORD", self.settings.password.reveal());
@@ -122,7 +122,7 @@ impl<'a> Installation<'a> {
         let log = env::temp_dir().join(format!("postgres-{}.log", self.major));
         let pg_ctl = |verb: &str| {
             let mut command = self.command("pg_ctl");
-            command.args([verb, "--wait", "--timeout", TIMEOUT, "--options", PRIVATE]);
+            command.args([verb, "--wait", "--timeout", TIMEOUT_SECONDS, "--options", PRIVATE_SERVER_OPTIONS]);
             command.arg("--pgdata").arg(self.data);
             run(command.arg("--log").arg(&log)).map_err(|error| {
                 let reason = errors_in_log(&log).unwrap_or_else(|| error.to_string());
@@ -138,11 +138,11 @@ impl<'a> Installation<'a> {
         Ok(value)
     }
 
-    fn psql(&self, database: &str, script: &str) -> io::Result<Child> {
+    fn spawn_psql(&self, database: &str, script: &str) -> io::Result<Child> {
         let mut psql = self.command("psql");
         psql.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only"])
             .arg("--set=ON_ERROR_STOP=1")
-            .envs([("PGDATABASE", database), ("PGOPTIONS", SESSION)])
+            .envs([("PGDATABASE", database), ("PGOPTIONS", SESSION_OPTIONS)])
             .stdin(input(script)?)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -162,18 +162,18 @@ impl<'a> Installation<'a> {
     }
 
     fn query(&self, database: &str, script: &str) -> io::Result<Vec<String>> {
-        self.finish(self.psql(database, script)?)
+        self.finish(self.spawn_psql(database, script)?)
     }
 
-    fn databases(&self) -> io::Result<Vec<String>> {
+    fn list_databases(&self) -> io::Result<Vec<String>> {
         self.query("postgres", "SELECT datname FROM pg_database WHERE datallowconn")
     }
 
     /// The number of rows in each database. Reading them also verifies the checksums of their pages.
     fn count_rows(&self) -> io::Result<BTreeMap<String, u64>> {
         let mut counts = BTreeMap::new();
-        for database in self.databases()? {
-            let mut psql = self.psql(&database, ROWS)?;
+        for database in self.list_databases()? {
+            let mut psql = self.spawn_psql(&database, ROWS_SCRIPT)?;
             let mut count = 0;
             if let Some(mut rows) = psql.stdout.take().map(BufReader::new) {
                 while rows.skip_until(b'\n')? > 0 {
@@ -191,7 +191,7 @@ impl<'a> Installation<'a> {
         let shared = new.command("pg_config").arg("--sharedir").output()?.stdout;
         let available = Path::new(String::from_utf8_lossy(&shared).trim()).join("extension");
 
-        for database in self.databases()? {
+        for database in self.list_databases()? {
             let extensions = self.query(&database, "SELECT extname FROM pg_extension")?;
             if let Some(name) = extensions.iter().find(|name| !available.join(format!("{name}.control")).exists()) {
                 let help = match package(name, new.major) {

@@ -14,10 +14,10 @@ use common::toolchain::PROGRAMS_CREDENTIAL;
 use serde_json::json;
 
 use super::ServerSettings;
-use super::postgres::{LIVE, major_of_data, program_for};
+use super::postgres::{LIVE_DIRECTORY, major_of_data, program_for};
 
 /// The options of each session. Without them, the application's functions could take the place of built-ins.
-const OPTIONS: &str = "-c search_path=pg_catalog -c role=none";
+const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c role=none";
 
 /// The administrator's access to a running server.
 pub(super) struct ServerAccess<'a> {
@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &[String]) -> io::Result<()> {
 
     let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
     let access = ServerAccess {
-        program: &program_for(major_of_data(&settings.data.join(LIVE))?)?,
+        program: &program_for(major_of_data(&settings.data.join(LIVE_DIRECTORY))?)?,
         directory: &settings.data,
         host,
         port,
@@ -52,7 +52,7 @@ impl ServerAccess<'_> {
         let output = Command::new(self.program.with_file_name("psql"))
             .args(["--no-psqlrc", "--no-align", "--tuples-only", "--no-password", "--dbname=postgres"])
             .args(["--host", self.host, "--port", self.port, "--username", ADMINISTRATOR, "--command", statement])
-            .envs([("PGPASSWORD", self.password.reveal()), ("PGOPTIONS", OPTIONS)])
+            .envs([("PGPASSWORD", self.password.reveal()), ("PGOPTIONS", SESSION_OPTIONS)])
             .current_dir(self.directory)
             .stdin(Stdio::null())
             .output()?;
@@ -85,7 +85,7 @@ impl ServerAccess<'_> {
         let status = Command::new(env::current_exe()?)
             .args(["service", "client", "backup", "db"])
             .env("PM_SERVICES", services.to_string())
-            .env("PGOPTIONS", format!("{defaults} {OPTIONS}"))
+            .env("PGOPTIONS", format!("{defaults} {SESSION_OPTIONS}"))
             .current_dir(self.directory)
             .status()?;
 

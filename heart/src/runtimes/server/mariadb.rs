@@ -28,7 +28,7 @@ const TRIM_SLOW_LOG: &str = "TRUNCATE mysql.slow_log;\n\
     THEN TRUNCATE mysql.slow_log; END IF; END';\n";
 
 fn command(settings: &ServerSettings) -> io::Result<Command> {
-    let program = unconfined(&settings.program)?;
+    let program = unconfined_program(&settings.program)?;
     let data = settings.directory("mariadb", |data| {
         let mut init = Command::new("mariadb-install-db");
         init.args(["--no-defaults", "--skip-test-db"]);
@@ -70,7 +70,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
 }
 
 /// The program, or a copy if AppArmor has a profile for its path: that allows only the distribution's data directory.
-fn unconfined(program: &Path) -> io::Result<PathBuf> {
+fn unconfined_program(program: &Path) -> io::Result<PathBuf> {
     if !Path::new("/etc/apparmor.d/mariadbd").exists() {
         return Ok(program.to_owned());
     }

@@ -15,7 +15,7 @@ use crate::machine::directories::Directories;
 use crate::runtimes::Installed;
 
 /// The time between two checks. While nothing is missing, a check only looks at two files per server.
-const INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The programs that the last search has found, by runtime.
 type KnownPrograms = BTreeMap<&'static str, Vec<Installed>>;
@@ -28,7 +28,7 @@ pub(crate) fn watch_programs(
     let (sender, receiver) = watch::channel(Vec::new());
     host::spawn(async move {
         let mut known_programs = KnownPrograms::new();
-        let mut ticker = host::ticker(INTERVAL);
+        let mut ticker = host::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 () = sender.closed() => return,
@@ -71,7 +71,7 @@ fn check(
     let server = instance.subject.application_id;
     let data = directories.data(server).join(instance.directories.first()?);
     // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
-    let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
+    let major = postgres::major_of_data(&data.join(postgres::LIVE_DIRECTORY)).ok();
     let releases = instances.iter().filter(|release| release.subject.application_id == server);
     let has_toolchain = releases
         .flat_map(|release| release.runtime.toolchains())

@@ -13,7 +13,7 @@ use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{Mode, OFlags, open};
 
-use super::{PASSWORD, ServerKind, ServerSettings, input, run};
+use super::{PASSWORD_VARIABLE, ServerKind, ServerSettings, input, run};
 use crate::runtimes::{Installed, Language};
 
 /// Runs in the major version that created the data.
@@ -29,19 +29,19 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
 };
 
 /// The name of the live data directory.
-pub(super) const LIVE: &str = "postgres";
+pub(super) const LIVE_DIRECTORY: &str = "postgres";
 /// The file that contains the major version of the data.
-const VERSION: &str = "PG_VERSION";
+const VERSION_FILE: &str = "PG_VERSION";
 /// More than a number and a line break.
 const VERSION_MAX_BYTES: u64 = 16;
 /// Access rules: all users from all addresses, with a password. Only the administrator's account may replicate.
-const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
+const ACCESS_RULES: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
 /// Logs statements and waits for locks that take a second. The supervisor removes values from the text of statements,
 /// which it recognizes by their English labels.
 const SLOW_LOG: [&str; 4] =
     ["log_min_duration_statement=1s", "log_lock_waits=on", "log_parameter_max_length=0", "lc_messages=C"];
 /// Records the cost of queries. Other statements are left out, because they keep their values, such as passwords.
-const STATISTICS: [&str; 3] = [
+const STATISTICS_SETTINGS: [&str; 3] = [
     "shared_preload_libraries=pg_stat_statements",
     "pg_stat_statements.track_utility=off",
     // Reading the statistics loads the texts of all queries into the server's memory.
@@ -50,10 +50,10 @@ const STATISTICS: [&str; 3] = [
 
 /// Creates the data directory, unless it exists.
 pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
-    settings.directory(LIVE, |data| {
+    settings.directory(LIVE_DIRECTORY, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
-        let toolchain = toolchains()?.into_iter().find(|installed| installed.version.major().to_string() == major);
+        let toolchain = toolchain_versions()?.into_iter().find(|installed| installed.version.major().to_string() == major);
         let chosen = toolchain.map_or_else(newest, Ok)?;
 
         let mut init = initdb(&chosen.program, data, settings)?;
@@ -67,7 +67,7 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
 
 /// The command that starts the server on some addresses, with the settings in a file in addition to ours.
 pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file: &Path) -> io::Result<Command> {
-    let data = server.data.join(LIVE);
+    let data = server.data.join(LIVE_DIRECTORY);
     let major = major_of_data(&data)?;
     let program = program_for(major)?;
     let diagnostics = diagnostic_settings(&program, major);
@@ -75,7 +75,7 @@ pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file:
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
     let access = server.data.join("access.conf");
-    fs::write(&access, ACCESS)?;
+    fs::write(&access, ACCESS_RULES)?;
 
     let buffer_megabytes = server.memory >> 20;
     let cache_megabytes = server.memory >> 18;
@@ -95,7 +95,7 @@ pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file:
     ];
 
     let mut command = Command::new(program);
-    command.arg("-D").arg(&data).env_remove(PASSWORD).env_remove("PM_SERVICES");
+    command.arg("-D").arg(&data).env_remove(PASSWORD_VARIABLE).env_remove("PM_SERVICES");
     for setting in settings.into_iter().chain(tls).chain(diagnostics) {
         command.arg("-c").arg(setting);
     }
@@ -110,7 +110,7 @@ fn diagnostic_settings(program: &Path, major: u32) -> Vec<String> {
     }
     let libraries = PathBuf::from(pg_config(program, "--pkglibdir").trim());
     if libraries.join("pg_stat_statements.so").exists() {
-        settings.extend(STATISTICS.map(str::to_owned));
+        settings.extend(STATISTICS_SETTINGS.map(str::to_owned));
     }
     settings
 }
@@ -162,7 +162,7 @@ fn has_icu(installed: &Installed) -> bool {
 
 /// The pseudo-version that names the ICU library of a runtime's newest program, if the runtime is PostgreSQL.
 pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<String> {
-    const LIBRARY: &str = "libicuuc.so.";
+    const ICU_LIBRARY_PREFIX: &str = "libicuuc.so.";
     /// The names of a program's libraries are near its beginning.
     const HEAD_BYTES: u64 = 2 << 20;
 
@@ -173,7 +173,7 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
     let newest = installed.last()?;
     let mut head = Vec::new();
     File::open(&newest.program).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    let version = head.split(|byte| *byte == 0).find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
+    let version = head.split(|byte| *byte == 0).find_map(|name| name.strip_prefix(ICU_LIBRARY_PREFIX.as_bytes()));
     Some(format!("{ICU_PREFIX}{}", String::from_utf8_lossy(version.unwrap_or(b"none"))))
 }
 
@@ -196,7 +196,7 @@ fn pg_config(program: &Path, option: &str) -> String {
 pub(super) fn remove_partial_copies(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name().display().to_string();
-        if name.starts_with(&format!("{LIVE}.")) && name.ends_with(".partial") {
+        if name.starts_with(&format!("{LIVE_DIRECTORY}.")) && name.ends_with(".partial") {
             remove_if_present(&directory.join(name))?;
         }
     }
@@ -206,9 +206,9 @@ pub(super) fn remove_partial_copies(directory: &Path) -> io::Result<()> {
 /// The major version of a data directory. The agent reads it too, so a pipe or a huge file must do no harm.
 pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = File::from(open(data.join(VERSION), flags, Mode::empty())?);
+    let file = File::from(open(data.join(VERSION_FILE), flags, Mode::empty())?);
     let text = io::read_to_string(file.take(VERSION_MAX_BYTES))?;
-    let invalid = |_| io::Error::other(format!("{VERSION} does not contain a major version"));
+    let invalid = |_| io::Error::other(format!("{VERSION_FILE} does not contain a major version"));
     text.trim().parse().map_err(invalid)
 }
 
@@ -219,7 +219,7 @@ pub(super) fn newest() -> io::Result<Installed> {
 
 /// The newest program that can copy data, which works for any older version.
 pub(super) fn base_backup_program() -> io::Result<PathBuf> {
-    let versions = installed()?.into_iter().chain(toolchains()?);
+    let versions = installed()?.into_iter().chain(toolchain_versions()?);
     let chosen = versions.max_by_key(|installed| installed.version.major()).map_or_else(newest, Ok)?;
     Ok(chosen.program.with_file_name("pg_basebackup"))
 }
@@ -230,7 +230,7 @@ fn installed() -> io::Result<Vec<Installed>> {
 }
 
 /// The versions in this sandbox's toolchains, oldest first.
-fn toolchains() -> io::Result<Vec<Installed>> {
+fn toolchain_versions() -> io::Result<Vec<Installed>> {
     versions_in(|directory| directory.starts_with(toolchain::DIRECTORY))
 }
 
@@ -244,7 +244,7 @@ fn versions_in(is_searched: fn(&PathBuf) -> bool) -> io::Result<Vec<Installed>> 
 /// precedence, so that the node's packages never change the build of a server that has a toolchain.
 pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
     let find = |versions: Vec<Installed>| versions.into_iter().rfind(|installed| installed.version.major() == major);
-    if let Some(toolchain) = find(toolchains()?) {
+    if let Some(toolchain) = find(toolchain_versions()?) {
         return Ok(toolchain.program);
     }
 

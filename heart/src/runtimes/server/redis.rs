@@ -27,7 +27,7 @@ pub(super) const REDIS: ServerKind = ServerKind {
 };
 
 /// The beginning of the default account's line in the file of accounts.
-const DEFAULT: &str = "user default ";
+const DEFAULT_ACCOUNT_PREFIX: &str = "user default ";
 
 /// The commands with which a client makes the server connect to any address, from the machine's network.
 const CONNECTING_COMMANDS: [&str; 3] = ["MIGRATE", "REPLICAOF", "SLAVEOF"];
@@ -96,10 +96,10 @@ fn trim_logs(directory: &Path) -> io::Result<()> {
 fn with_administrator(stored: &str, password: &Secret) -> String {
     let password = format!("#{}", Digest::of(password.reveal().as_bytes()));
     let mut lines: Vec<String> = stored.lines().map(str::to_owned).collect();
-    match lines.iter_mut().find(|line| line.starts_with(DEFAULT)) {
+    match lines.iter_mut().find(|line| line.starts_with(DEFAULT_ACCOUNT_PREFIX)) {
         Some(line) if line.contains(&password) => {}
         Some(line) => *line = format!("{line} {password}"),
-        None => lines.push(format!("{DEFAULT}on {password} ~* &* +@all")),
+        None => lines.push(format!("{DEFAULT_ACCOUNT_PREFIX}on {password} ~* &* +@all")),
     }
     lines.join("\n") + "\n"
 }

@@ -22,7 +22,7 @@ use super::dump::ServerAccess;
 use super::postgres::program_for;
 
 /// The directory of the socket: the data directory, in which server and clients run. Its real path may be too long.
-const SOCKETS: &str = "/proc/self/cwd";
+const SOCKET_DIRECTORY: &str = "/proc/self/cwd";
 /// Disk space that the copy leaves free, for the live server on the same machine.
 const FREE_MIN_BYTES: u64 = 128 << 20;
 /// The longest description of a part; paths have less than 100 bytes.
@@ -124,7 +124,7 @@ impl TemporaryServer {
         };
         let overrides = [
             format!("recovery_target_timeline={}", newest_timeline(&data)?),
-            format!("unix_socket_directories={SOCKETS}"),
+            format!("unix_socket_directories={SOCKET_DIRECTORY}"),
             target,
         ];
 
@@ -161,7 +161,7 @@ impl TemporaryServer {
         let access = ServerAccess {
             program: &self.program,
             directory: &self.data,
-            host: SOCKETS,
+            host: SOCKET_DIRECTORY,
             port: "5432",
             password: &Secret::new(String::new()),
         };

@@ -18,7 +18,7 @@ use host::{free_bytes, remove_if_present, sync_directory};
 use rustix::fs::{CWD, FlockOperation, RenameFlags, renameat_with};
 
 use super::conversion::convert;
-use super::postgres::{LIVE, major_of_data, newest, program_for, remove_partial_copies};
+use super::postgres::{LIVE_DIRECTORY, major_of_data, newest, program_for, remove_partial_copies};
 use super::{ServerSettings, lock};
 
 /// Space for the catalogs and the write-ahead log of the new version, in addition to the copy.
@@ -49,7 +49,7 @@ pub(super) fn run(args: &[String]) -> io::Result<()> {
 /// Prints the major versions before and after an upgrade, if it is possible. The server is still running, and must not
 /// be stopped if its programs are gone.
 fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
-    let from = major_of_data(&data.join(LIVE))?;
+    let from = major_of_data(&data.join(LIVE_DIRECTORY))?;
     program_for(from).map_err(|error| {
         io::Error::other(format!(
             "{error}. An upgrade needs the old programs too. If the server still runs, make a backup now, and \
@@ -76,7 +76,7 @@ fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
         )));
     }
 
-    let needed = host::directory_size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);
+    let needed = host::directory_size(&data.join(LIVE_DIRECTORY)).saturating_add(OVERHEAD_BYTES);
     let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_RESERVE_BYTES));
     if free < needed {
         return Err(io::Error::other(format!(
@@ -96,7 +96,7 @@ fn check_undo(data: &Path, number: u64) -> io::Result<()> {
         return Err(io::Error::other("the old data is not on its machine"));
     }
 
-    let from = major_of_data(&data.join(LIVE))?;
+    let from = major_of_data(&data.join(LIVE_DIRECTORY))?;
     let to = major_of_data(&old)?;
     program_for(to)?;
     writeln!(io::stdout(), "{from} {to}")
@@ -107,7 +107,7 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
     let data = &settings.data;
     // An earlier attempt whose agent was killed may take a moment to end.
     let _lock = lock(data, FlockOperation::LockExclusive)?;
-    if major_of_data(&data.join(LIVE))? == to {
+    if major_of_data(&data.join(LIVE_DIRECTORY))? == to {
         return sync_directory(data);
     }
 
@@ -128,14 +128,14 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
 /// Exchanges the live data with old data, unless an earlier attempt has done so.
 fn undo(data: &Path, number: u64, to: u32) -> io::Result<()> {
     let _lock = lock(data, FlockOperation::LockExclusive)?;
-    if major_of_data(&data.join(LIVE))? == to {
+    if major_of_data(&data.join(LIVE_DIRECTORY))? == to {
         return sync_directory(data);
     }
     exchange(data, &data.join(name(number)))
 }
 
 fn exchange(data: &Path, other: &Path) -> io::Result<()> {
-    renameat_with(CWD, data.join(LIVE), CWD, other, RenameFlags::EXCHANGE)?;
+    renameat_with(CWD, data.join(LIVE_DIRECTORY), CWD, other, RenameFlags::EXCHANGE)?;
     sync_directory(data)
 }
 
@@ -152,5 +152,5 @@ fn delete(data: &Path, number: u64) -> io::Result<()> {
 }
 
 fn name(number: u64) -> String {
-    format!("{LIVE}.{number}")
+    format!("{LIVE_DIRECTORY}.{number}")
 }

@@ -6,7 +6,7 @@ use std::{fs, io};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Group, Groups, version};
-use crate::machine::control_groups::{field, number};
+use crate::machine::control_groups::{field, read_u64};
 use crate::machine::memory::{budget, limit_file};
 
 /// The most memory of the kernel that is counted for a process: its stack, page tables and mappings. Version 1 reports
@@ -16,9 +16,9 @@ const PROCESS_BYTES_MAX: u64 = 1 << 20;
 /// The memory of all runs together, in bytes.
 #[derive(Debug)]
 pub(crate) struct MemoryUse {
-    /// What they may use.
+    /// The memory that the runs may use.
     pub(crate) limit: u64,
-    /// What they hold: see [`Group::pinned_memory`].
+    /// The memory that the runs hold: see [`Group::pinned_memory`].
     pub(crate) pinned: u64,
 }
 
@@ -41,7 +41,7 @@ impl Groups {
     /// The memory that all runs may use, and what they hold; none without the memory controller.
     pub(crate) fn memory(&self) -> Option<MemoryUse> {
         let [serving, background] = self.parents();
-        let limit = number(&serving.limit_file()?)?;
+        let limit = read_u64(&serving.limit_file()?)?;
         Some(MemoryUse { limit, pinned: serving.pinned_memory() + background.pinned_memory() })
     }
 }
@@ -64,9 +64,9 @@ impl Group {
             return sum(&["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable", "sock"]);
         }
 
-        let usage = number(&path.join("memory.usage_in_bytes")).unwrap_or(0);
+        let usage = read_u64(&path.join("memory.usage_in_bytes")).unwrap_or(0);
         let kernel_bytes = usage.saturating_sub(sum(&["total_rss", "total_cache"]));
-        let processes = self.path("pids").and_then(|path| number(&path.join("pids.current")));
+        let processes = self.path("pids").and_then(|path| read_u64(&path.join("pids.current")));
         sum(&["total_rss", "total_shmem"]) + kernel_bytes.min(processes.unwrap_or(0) * PROCESS_BYTES_MAX)
     }
 
@@ -76,7 +76,7 @@ impl Group {
             return 0;
         };
         let of_version_1 = || field(&fs::read_to_string(path.join("memory.stat")).unwrap_or_default(), "total_swap");
-        number(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
+        read_u64(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
     }
 
     /// Signals the group's processes. After SIGKILL, new processes end with the main process, which is among them.

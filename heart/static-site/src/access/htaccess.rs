@@ -15,7 +15,7 @@ use super::rewrite::Rewrites;
 use super::variables::Variable;
 
 /// The version of Apache for `<IfVersion>`.
-const VERSION: [u32; 3] = [2, 4, 62];
+const APACHE_VERSION: [u32; 3] = [2, 4, 62];
 
 /// The rules of a file.
 #[derive(Debug, Default)]
@@ -149,7 +149,7 @@ impl Reader {
     /// Parses a line. Returns false if it is an access rule that cannot be evaluated.
     fn read(&mut self, line: &str) -> bool {
         if let Some(name) = line.strip_prefix("</") {
-            return self.end(name.trim_end_matches('>').trim());
+            return self.end_section(name.trim_end_matches('>').trim());
         }
 
         let (line, is_section) = match line.strip_prefix('<') {
@@ -164,7 +164,7 @@ impl Reader {
         if is_section {
             return self.open_section(name, args);
         }
-        self.context.applies == Some(false) || self.directive(&name, args)
+        self.context.applies == Some(false) || self.read_directive(&name, args)
     }
 
     fn open_section(&mut self, name: String, args: &[String]) -> bool {
@@ -205,7 +205,7 @@ impl Reader {
         is_supported
     }
 
-    fn end(&mut self, name: &str) -> bool {
+    fn end_section(&mut self, name: &str) -> bool {
         let Some(ended) = self.open.pop() else {
             self.refuse_all();
             return false;
@@ -224,7 +224,7 @@ impl Reader {
         is_matched
     }
 
-    fn directive(&mut self, name: &str, args: &[String]) -> bool {
+    fn read_directive(&mut self, name: &str, args: &[String]) -> bool {
         match (name, args) {
             ("require", [not, args @ ..]) if not.eq_ignore_ascii_case("not") => {
                 let condition = Condition::parse_require(args);
@@ -370,7 +370,7 @@ fn has_version(args: &[String]) -> Option<bool> {
         _ => return None,
     };
     let numbers: Vec<u32> = version.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
-    let ordering = VERSION.get(..numbers.len())?.cmp(numbers.as_slice());
+    let ordering = APACHE_VERSION.get(..numbers.len())?.cmp(numbers.as_slice());
 
     let (is_negated, operator) = match operator.strip_prefix('!') {
         Some(operator) => (true, operator),

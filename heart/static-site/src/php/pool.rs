@@ -11,13 +11,13 @@ use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
 /// The number of concurrent pages, unless `WEB_CONCURRENCY` is set. Idle processes end after a minute.
-const PROCESSES: u32 = 10;
+const DEFAULT_PROCESS_COUNT: u32 = 10;
 /// How long `php-fpm` may take until it listens.
 const START_LIMIT: Duration = Duration::from_secs(15);
 /// How many levels of directories are searched for short tags.
 const SEARCH_DEPTH: u8 = 8;
 /// The endings of files that PHP may run or include.
-const SCRIPTS: [&str; 4] = ["php", "phtml", "inc", "tpl"];
+const SCRIPT_EXTENSIONS: [&str; 4] = ["php", "phtml", "inc", "tpl"];
 /// Settings for which PHP's defaults are too strict or too lax for a server. A `.user.ini` next to the scripts takes
 /// precedence.
 const SETTINGS: [&str; 7] = [
@@ -129,7 +129,7 @@ fn uses_short_tags(directory: &Path, depth: u8) -> bool {
     fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
         let path = entry.path();
         let is_script =
-            path.extension().is_some_and(|ending| SCRIPTS.iter().any(|script_ending| ending == *script_ending));
+            path.extension().is_some_and(|ending| SCRIPT_EXTENSIONS.iter().any(|script_ending| ending == *script_ending));
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1),
             Ok(kind) if kind.is_file() && is_script => {
@@ -171,7 +171,7 @@ fn settings(directory: &Path, version: &str) -> String {
          clear_env = no\ncatch_workers_output = yes\n{plain_output}",
         directory.display(),
         directory.display(),
-        processes.unwrap_or(PROCESSES).max(1),
+        processes.unwrap_or(DEFAULT_PROCESS_COUNT).max(1),
     )
 }
 

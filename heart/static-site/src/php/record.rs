@@ -5,13 +5,13 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The ID of the only request on a connection.
-const REQUEST: [u8; 2] = [0, 1];
+const REQUEST_ID: [u8; 2] = [0, 1];
 /// The type of the record that ends a response.
-const END: u8 = 3;
+const END_RECORD: u8 = 3;
 /// The type of a record with a part of the response.
-const STDOUT: u8 = 6;
+const STDOUT_RECORD: u8 = 6;
 /// The type of a record with an error message.
-const STDERR: u8 = 7;
+const STDERR_RECORD: u8 = 7;
 /// The largest content of a record.
 const CONTENT_MAX: usize = 0xffff;
 
@@ -32,7 +32,7 @@ pub(super) fn write(records: &mut Vec<u8>, kind: RecordKind, content: &[u8]) {
         // This fits, because pieces are not larger than the limit.
         let length = u16::try_from(chunk.len()).unwrap_or(u16::MAX);
         records.extend([1, kind as u8]);
-        records.extend(REQUEST);
+        records.extend(REQUEST_ID);
         records.extend(length.to_be_bytes());
         records.extend([0, 0]);
         records.extend(chunk);
@@ -78,7 +78,7 @@ pub(super) enum ResponsePart {
 
 /// True if the next record in these bytes ends the response.
 pub(super) const fn is_end(bytes: &[u8]) -> bool {
-    matches!(bytes, [_, END, ..])
+    matches!(bytes, [_, END_RECORD, ..])
 }
 
 /// Reads the next record with content.
@@ -93,9 +93,9 @@ pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Re
         content.truncate(length);
 
         match kind {
-            END => return Ok(ResponsePart::End),
-            STDOUT if length > 0 => return Ok(ResponsePart::Output(content)),
-            STDERR if length > 0 => return Ok(ResponsePart::ErrorOutput(content)),
+            END_RECORD => return Ok(ResponsePart::End),
+            STDOUT_RECORD if length > 0 => return Ok(ResponsePart::Output(content)),
+            STDERR_RECORD if length > 0 => return Ok(ResponsePart::ErrorOutput(content)),
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! What an archive may cost: bombs, cuts, and disks that fill up.
+//! Tests of the limits on archives: decompression bombs, truncated archives, and full disks.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};

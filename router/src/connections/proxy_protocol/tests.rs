@@ -6,7 +6,7 @@ use super::*;
 
 fn binary(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
     let length = u16::try_from(rest.len()).unwrap().to_be_bytes();
-    [BINARY, &[command, family], &length, rest].concat()
+    [BINARY_SIGNATURE, &[command, family], &length, rest].concat()
 }
 
 const V4: &[u8] = &[192, 0, 2, 7, 192, 0, 2, 1, 0xc8, 0x22, 1, 0xbb];
@@ -89,7 +89,7 @@ fn malformed_headers_are_refused() {
 proptest! {
     #[test]
     fn parsed_header_length_never_exceeds_the_input(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-        for header in [[TEXT, &bytes].concat(), [BINARY, &bytes].concat(), bytes] {
+        for header in [[TEXT_SIGNATURE, &bytes].concat(), [BINARY_SIGNATURE, &bytes].concat(), bytes] {
             if let ParseOutcome::Whole { length, .. } = parse(&header) {
                 prop_assert!(length <= header.len());
             }

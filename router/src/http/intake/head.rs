@@ -209,7 +209,7 @@ impl<'line> RequestLine<'line> {
     /// Returns the target in a form that the `http` crate accepts, and the original path if it differs.
     fn readable_target(&self) -> Result<(Vec<u8>, Option<Bytes>), Refusal> {
         let (authority, path) = self.split_target().ok_or(Refusal::BadTarget)?;
-        let encoded = encoded(path);
+        let encoded = percent_encode(path);
         let is_same = encoded == path;
         let target = [authority, &encoded].concat();
         if target.len() > TARGET_MAX_BYTES {
@@ -260,7 +260,7 @@ fn minor_version(token: &[u8]) -> Result<u8, Refusal> {
     }
 }
 
-fn encoded(path: &[u8]) -> Vec<u8> {
+fn percent_encode(path: &[u8]) -> Vec<u8> {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let digit = |number: u8| DIGITS[usize::from(number & 15)];
 
@@ -283,7 +283,7 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         .skip_while(|line| line.is_empty());
     let mut parts = lines.next().unwrap_or_default().split(|byte| *byte == b' ');
     let method = parts.next().filter(|token| is_method(token));
-    let target = parts.next().map(|target| encoded(target.get(..TARGET_LOGGED_BYTES).unwrap_or(target)));
+    let target = parts.next().map(|target| percent_encode(target.get(..TARGET_LOGGED_BYTES).unwrap_or(target)));
     let (method, target) = match (method, target) {
         (Some(method), Some(target)) if is_plain(&target) => (method, target),
         (Some(method), Some(_)) => (method, b"/".to_vec()),

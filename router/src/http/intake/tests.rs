@@ -36,7 +36,7 @@ fn drive(exchange: &Exchange, chunk_sizes: &[usize]) -> (Vec<u8>, Vec<Option<Ori
 
         output.extend_from_slice(buffer.filled());
         // The handler is called as soon as hyper has a head.
-        if intake.position == StreamPosition::AfterHead && intake.released == 0 {
+        if intake.position == StreamPosition::AfterHead && intake.released_bytes == 0 {
             originals.push(bypass.take_original());
             bypass.set_framing(*framings.next().unwrap());
         }
@@ -109,15 +109,15 @@ fn a_bad_first_line_in_two_packets_is_refused() {
 #[test]
 fn http_2_is_detected_by_its_preface() {
     assert_eq!(is_http2_preface(b""), None);
-    assert_eq!(is_http2_preface(&PREFACE[..20]), None);
+    assert_eq!(is_http2_preface(&HTTP2_PREFACE[..20]), None);
     assert_eq!(is_http2_preface(b"PRIZE"), Some(false));
-    assert_eq!(is_http2_preface(&[PREFACE, b"\0"].concat()), Some(true));
+    assert_eq!(is_http2_preface(&[HTTP2_PREFACE, b"\0"].concat()), Some(true));
 }
 
 #[test]
 fn http_2_passes_untouched() {
     let bypass = Bypass::default();
-    let bytes = [PREFACE, &b"\0\0\0"[..]].concat();
+    let bytes = [HTTP2_PREFACE, &b"\0\0\0"[..]].concat();
     let mut intake = Intake::http_2(bytes.clone());
     let mut space = [0; 64];
     let mut buffer = ReadBuf::new(&mut space);

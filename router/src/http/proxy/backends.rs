@@ -112,12 +112,12 @@ pub(super) async fn choose(
         }
         Selection::Refused(refusal) => Err(refusal),
         // Boxed, like every rare wait, because each connection reserves room for this future.
-        Selection::Hold => Box::pin(hold(worker, record, request, failed)).await,
+        Selection::Hold => Box::pin(wait_for_backend(worker, record, request, failed)).await,
     }
 }
 
 /// Waits until a newer table has a backend for the request, or until the limit on holding expires.
-async fn hold(
+async fn wait_for_backend(
     worker: &Worker,
     record: &mut Record,
     request: &PreparedRequest,

@@ -215,7 +215,7 @@ impl OutgoingRequest {
     }
 }
 
-/// What follows the head of a request.
+/// The framing of a request's body.
 pub(super) fn body_framing(body: &Incoming) -> BodyFraming {
     match body.size_hint().exact() {
         Some(length) => BodyFraming::Length(length),

@@ -14,7 +14,7 @@ use crate::http::record::Record;
 use crate::rules::redirects;
 use crate::worker::Worker;
 
-const CHALLENGE: &str = "/.well-known/acme-challenge/";
+const ACME_CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
 /// Authorities use about 40 characters.
 const TOKEN_MAX_BYTES: usize = 256;
 
@@ -33,19 +33,19 @@ pub(super) fn respond(
     if client.scheme != Scheme::Http {
         return None;
     }
-    redirect(worker, record, prepared).map(Box::new)
+    redirect_to_https(worker, record, prepared).map(Box::new)
 }
 
 fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
     let outgoing = &prepared.outgoing;
-    let token = outgoing.uri.path().strip_prefix(CHALLENGE)?;
+    let token = outgoing.uri.path().strip_prefix(ACME_CHALLENGE_PREFIX)?;
     if outgoing.method != Method::GET || !is_token(token) {
         return None;
     }
 
     let keyring = worker.shared.tls.current();
     let thumbprint = keyring.thumbprint.as_deref();
-    let body = if CHECK_PATH.strip_prefix(CHALLENGE) == Some(token) {
+    let body = if CHECK_PATH.strip_prefix(ACME_CHALLENGE_PREFIX) == Some(token) {
         let cluster = worker.shared.tables.cluster();
         format!("{cluster} {}", thumbprint.unwrap_or_default())
     } else {
@@ -61,7 +61,7 @@ fn is_token(token: &str) -> bool {
 }
 
 /// Redirects to HTTPS if the application wants that and has a certificate.
-fn redirect(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
+fn redirect_to_https(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
     if prepared.is_secure || worker.shared.https.is_none() {
         return None;
     }

@@ -81,43 +81,43 @@ impl Line<'_> {
         let start = lines.len();
         let mut fields = JsonFields(lines);
 
-        fields.text("time", clock.write(self.time));
+        fields.write_text("time", clock.write(self.time));
         if let Some(id) = self.request_id {
-            fields.text("request_id", id);
+            fields.write_text("request_id", id);
         }
-        fields.text("remote", self.remote);
-        fields.text("scheme", self.scheme);
+        fields.write_text("remote", self.remote);
+        fields.write_text("scheme", self.scheme);
         if let Some(host) = self.host {
-            fields.text("host", host);
+            fields.write_text("host", host);
         }
-        fields.text("method", self.method.as_str());
-        fields.text("path", path.get(..PATH_MAX_BYTES).unwrap_or(path));
-        fields.value("status", self.status);
+        fields.write_text("method", self.method.as_str());
+        fields.write_text("path", path.get(..PATH_MAX_BYTES).unwrap_or(path));
+        fields.write_value("status", self.status);
 
         if let Some(route) = self.route {
-            fields.text("workspace", &route.workspace);
-            fields.text("application", &route.application_name);
+            fields.write_text("workspace", &route.workspace);
+            fields.write_text("application", &route.application_name);
             // Searches use the ID, because a deleted application's name can be taken again.
-            fields.value("application_id", route.application);
-            fields.text("instance_type", route.instance_type.as_str());
+            fields.write_value("application_id", route.application);
+            fields.write_text("instance_type", route.instance_type.as_str());
         }
         if let Some((instance, version)) = self.backend {
-            fields.value("version", version);
-            fields.value("instance", instance);
+            fields.write_value("version", version);
+            fields.write_value("instance", instance);
         }
 
-        fields.value("bytes_in", self.bytes_in);
-        fields.value("bytes_out", self.bytes_out);
-        fields.value("duration_us", microseconds(self.duration));
+        fields.write_value("bytes_in", self.bytes_in);
+        fields.write_value("bytes_out", self.bytes_out);
+        fields.write_value("duration_us", microseconds(self.duration));
         if let Some(upstream) = self.upstream {
-            fields.value("upstream_us", microseconds(upstream));
+            fields.write_value("upstream_us", microseconds(upstream));
         }
-        fields.value("retries", self.retries);
+        fields.write_value("retries", self.retries);
         if let Some(refusal) = self.refusal {
-            fields.text("error", refusal.code());
+            fields.write_text("error", refusal.code());
         }
         if !self.is_complete {
-            fields.value("whole", false);
+            fields.write_value("whole", false);
         }
 
         // The comma before the first field becomes the opening brace.
@@ -136,17 +136,17 @@ impl JsonFields<'_> {
         self.0.extend_from_slice(b"\":");
     }
 
-    fn value(&mut self, name: &'static str, value: impl Serialize) {
+    fn write_value(&mut self, name: &'static str, value: impl Serialize) {
         self.name(name);
         serde_json::to_writer(&mut *self.0, &value).expect("numbers and text have a JSON form");
     }
 
-    fn text(&mut self, name: &'static str, text: impl AsRef<[u8]>) {
+    fn write_text(&mut self, name: &'static str, text: impl AsRef<[u8]>) {
         let text = text.as_ref();
         let is_plain = |byte: &u8| byte.is_ascii_graphic() & (*byte != b'"') & (*byte != b'\\');
         // Without an early exit, the processor checks many bytes at once.
         if !text.iter().fold(true, |are_plain, byte| are_plain & is_plain(byte)) {
-            return self.value(name, String::from_utf8_lossy(text));
+            return self.write_value(name, String::from_utf8_lossy(text));
         }
 
         self.name(name);
@@ -199,7 +199,7 @@ mod tests {
         for byte in 0..=u8::MAX {
             let text = [b'a', byte, b'z'];
             let mut line = Vec::new();
-            JsonFields(&mut line).text("path", text);
+            JsonFields(&mut line).write_text("path", text);
 
             let expected = serde_json::json!(String::from_utf8_lossy(&text));
             assert_eq!(line, format!(",\"path\":{expected}").into_bytes());

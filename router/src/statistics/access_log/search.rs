@@ -43,7 +43,7 @@ struct Window {
 /// The requests in the log in `directory` that match.
 pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<FoundLines> {
     let search = request.search;
-    let mut windows = windows(directory)?;
+    let mut windows = open_windows(directory)?;
     if let Some(until) = search.until {
         let count = windows.partition_point(|window| window.begins_before(until.after(REORDER_MAX)));
         windows.truncate(count);
@@ -81,7 +81,7 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
 }
 
 /// All windows, oldest first. Their files stay open, so a rotation does not disturb the search.
-fn windows(directory: &Path) -> io::Result<Vec<Window>> {
+fn open_windows(directory: &Path) -> io::Result<Vec<Window>> {
     let mut windows = Vec::new();
     let mut inodes = Vec::new();
     for path in file::newest_first(&directory.join(FILE_NAME)) {

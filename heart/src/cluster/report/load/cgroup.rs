@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::machine::control_groups::{number, used_memory, v1_paths, v2_path};
+use crate::machine::control_groups::{read_u64, used_memory, v1_paths, v2_path};
 use crate::machine::memory::limit_file;
 
 /// Version 1 shows a number near this if there is no limit.
@@ -50,7 +50,7 @@ struct LimitedGroup {
 impl LimitedGroup {
     /// Reads a group; none if it has no limit.
     fn read(group: &Path, version: u32) -> Option<Self> {
-        let limit = number(&group.join(limit_file(version))).filter(|limit| *limit < UNLIMITED)?;
+        let limit = read_u64(&group.join(limit_file(version))).filter(|limit| *limit < UNLIMITED)?;
         let used = used_memory(group, version).unwrap_or(0);
         Some(Self { limit, available: limit.saturating_sub(used) })
     }

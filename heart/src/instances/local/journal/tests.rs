@@ -48,7 +48,7 @@ fn invalid_entry_is_dropped_and_the_others_are_kept() {
 
     let database = open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
-    transaction.open_table(INSTANCES).unwrap().insert(2, &b"{\"package\": 7"[..]).unwrap();
+    transaction.open_table(INSTANCES_TABLE).unwrap().insert(2, &b"{\"package\": 7"[..]).unwrap();
     transaction.commit().unwrap();
     drop(database);
 

@@ -19,7 +19,7 @@ use crate::machine::tools::run_tool;
 use crate::process::shim::interfaces::{self, DirectPath};
 
 /// The address of the path that tests the firewall. It leads to the forwarder, because servers log empty connections.
-const PROBE: SocketAddrV4 = SocketAddrV4::new(PEERS, 1);
+const PROBE_ADDRESS: SocketAddrV4 = SocketAddrV4::new(PEERS, 1);
 /// The time between two tests of the firewall.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel connects within microseconds, unless it drops the packet.
@@ -86,7 +86,7 @@ impl DirectPaths {
         while let Some(&former) = self.to_primaries.iter().find(|path| !primaries.contains(path)) {
             // A server that has only lost its standby keeps its path.
             if !self.installed.contains(&former) {
-                self.cut(former.inside).await?;
+                self.abort_connections(former.inside).await?;
             }
             self.to_primaries.remove(&former);
         }
@@ -94,7 +94,7 @@ impl DirectPaths {
     }
 
     /// Aborts the connections to an address inside.
-    async fn cut(&self, address: SocketAddrV4) -> io::Result<()> {
+    async fn abort_connections(&self, address: SocketAddrV4) -> io::Result<()> {
         let cut = move || run_tool("ss", &["--kill", "--tcp", "--numeric", "dst", &address.to_string()], "");
         self.netns.run(cut).await.map(drop)
     }
@@ -109,7 +109,7 @@ impl DirectPaths {
             && self.can_cut.is_none()
             && !primaries.is_empty()
         {
-            let has_tool_succeeded = self.cut(PROBE).await.is_ok();
+            let has_tool_succeeded = self.abort_connections(PROBE_ADDRESS).await.is_ok();
             let is_disconnected = has_tool_succeeded && client.peer_addr().is_err();
             self.can_cut = Some(is_disconnected);
         }
@@ -121,16 +121,16 @@ impl DirectPaths {
             Some(listener) => listener,
             empty @ None => {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-                let path = DirectPath { inside: PROBE, machine_port: listener.local_addr()?.port() };
+                let path = DirectPath { inside: PROBE_ADDRESS, machine_port: listener.local_addr()?.port() };
                 self.netns.run(move || interfaces::set_paths("probe", &[path])).await?;
                 empty.insert(listener)
             }
         };
 
-        let socket = self.netns.socket(PROBE.into()).await?;
+        let socket = self.netns.socket(PROBE_ADDRESS.into()).await?;
         // Close with a reset, so that no socket stays behind for a minute.
         socket2::SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
-        let connected = async { tokio::try_join!(socket.connect(PROBE.into()), listener.accept()) };
+        let connected = async { tokio::try_join!(socket.connect(PROBE_ADDRESS.into()), listener.accept()) };
         let (client, (server, _)) = timeout(PROBE_TIMEOUT, connected).await??;
         Ok((client, server))
     }

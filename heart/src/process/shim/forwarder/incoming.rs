@@ -63,7 +63,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
     });
 
     if let Some((outside, port)) = network.incoming {
-        tokio::spawn(Arc::clone(&ports).mirror(outside, port));
+        tokio::spawn(Arc::clone(&ports).mirror_listener(outside, port));
     }
     // On a full disk, the allocated port still works.
     if let Ok(listener) = listener {
@@ -78,7 +78,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
 impl ProgramPorts {
     /// Listens on the allocated port while the program listens on its port, so that the heart's checks see the same as
     /// for any other instance.
-    async fn mirror(self: Arc<Self>, outside: SocketAddr, port: u16) {
+    async fn mirror_listener(self: Arc<Self>, outside: SocketAddr, port: u16) {
         let started = Instant::now();
         let mut pace = self.activity.pace();
         let mut serving: Option<tokio::task::JoinHandle<()>> = None;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// The longest rest. It bounds the delay of what neither a connection nor the heart announces, such as a new address of
-/// an offered server.
-const REST: Duration = Duration::from_secs(30);
+/// The longest delay between two rounds. It limits how late a loop notices changes that neither a connection nor the
+/// heart announces, such as a new address of an offered server.
+const IDLE_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The signal that something may have changed.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl Pace {
     pub(super) async fn wait(&mut self, delay: Duration) {
         if self.may_rest {
             // All loops of a forwarder wake up together, with or without a signal.
-            drop(timeout_at(host::next_aligned_tick(REST), self.signal.changed()).await);
+            drop(timeout_at(host::next_aligned_tick(IDLE_DELAY_MAX), self.signal.changed()).await);
         }
         if self.last_round.elapsed() < delay {
             sleep_until(self.last_round + delay).await;

@@ -94,7 +94,7 @@ impl Decoding {
 }
 
 /// Parses exactly `count` hexadecimal digits.
-fn hexadecimal(digits: &[u8], count: usize) -> Result<u32, MissingDigits> {
+fn parse_hexadecimal(digits: &[u8], count: usize) -> Result<u32, MissingDigits> {
     let digits = &digits[..digits.len().min(count)];
     let value = digits.iter().try_fold(0, |value, digit| Some(value * 16 + char::from(*digit).to_digit(16)?));
     match value {
@@ -107,14 +107,14 @@ fn hexadecimal(digits: &[u8], count: usize) -> Result<u32, MissingDigits> {
 enum MissingDigits {
     /// The text ends before the last digit.
     NotArrived,
-    /// There is another character.
+    /// A character is not a hexadecimal digit.
     NotANumber,
 }
 
 /// Resolves JSON: `\"`, `\/`, `\\`, and `\u00fc`, which occurs in pairs for characters such as emoji.
-fn unescape(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
+fn unescape_json(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
     let unit = |text: &[u8]| match text {
-        [b'\\', b'u', digits @ ..] => hexadecimal(digits, 4),
+        [b'\\', b'u', digits @ ..] => parse_hexadecimal(digits, 4),
         [] | [b'\\'] => Err(MissingDigits::NotArrived),
         _ => Err(MissingDigits::NotANumber),
     };
@@ -147,7 +147,7 @@ fn unescape(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
 /// Resolves URLs and forms: `%2F` and `+`.
 pub(super) fn unquote(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
     let (byte, length) = match text {
-        [b'%', digits @ ..] => match hexadecimal(digits, 2) {
+        [b'%', digits @ ..] => match parse_hexadecimal(digits, 2) {
             Ok(value) => (u8::try_from(value).unwrap_or_default(), 3),
             Err(MissingDigits::NotArrived) => return None,
             Err(MissingDigits::NotANumber) => (b'%', 1),

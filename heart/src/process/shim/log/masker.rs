@@ -20,7 +20,7 @@ pub(crate) struct Masker {
     /// Output that may be the beginning of a secret.
     pending: Vec<u8>,
     /// How much of `pending` belongs to a secret that has already been masked.
-    covered: usize,
+    covered_bytes: usize,
     /// True if the output ends with a mask.
     is_masked: bool,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Masker {
 impl Masker {
     /// The state at the beginning of a stream.
     pub(crate) fn new(masks: Arc<Masks>) -> Self {
-        Self { masks, pending: Vec::new(), covered: 0, is_masked: false }
+        Self { masks, pending: Vec::new(), covered_bytes: 0, is_masked: false }
     }
 
     /// Takes the next bytes of the stream, and appends to `output` what is certainly not the beginning of a secret.
@@ -50,7 +50,7 @@ impl Masker {
     /// Appends the held output up to `end`, with secrets masked.
     fn emit(&mut self, decodings: &[Decoding], end: usize, output: &mut Vec<u8>) {
         let mut secrets: Vec<Range<usize>> =
-            decodings.iter().flat_map(|decoding| self.masks.find(decoding)).chain(once(0..self.covered)).collect();
+            decodings.iter().flat_map(|decoding| self.masks.find(decoding)).chain(once(0..self.covered_bytes)).collect();
         secrets.retain(|secret| secret.start < end);
         secrets.sort_unstable_by_key(|secret| secret.start);
 
@@ -72,7 +72,7 @@ impl Masker {
             self.is_masked = false;
         }
 
-        self.covered = emitted.max(self.covered).saturating_sub(end);
+        self.covered_bytes = emitted.max(self.covered_bytes).saturating_sub(end);
         self.pending.drain(..end);
     }
 }

@@ -10,12 +10,12 @@ use host::blocking;
 use tokio_postgres::Client;
 
 use super::member::{Member, log};
-use crate::runtimes::server::conversion::{REINDEX, SESSION};
+use crate::runtimes::server::conversion::{REINDEX_SCRIPT, SESSION_OPTIONS};
 use crate::runtimes::server::postgres::{major_of_data, program_for};
 use crate::runtimes::server::{input, run};
 
 /// A query for the databases whose collation has changed. PostgreSQL records that from version 15 on.
-const OUTDATED: &str = "SELECT datname FROM pg_database \
+const OUTDATED_QUERY: &str = "SELECT datname FROM pg_database \
     WHERE datallowconn AND datcollversion <> pg_database_collation_actual_version(oid)";
 
 /// Rebuilds what is outdated. After a failure, the server is used anyway, because its owner must repair the data.
@@ -24,7 +24,7 @@ pub(super) async fn rebuild_outdated_indexes(member: &Member, client: &Client) {
         return;
     }
 
-    let rows = client.query(OUTDATED, &[]).await.unwrap_or_else(|error| {
+    let rows = client.query(OUTDATED_QUERY, &[]).await.unwrap_or_else(|error| {
         log(&format!("could not check the collations: {}", host::error_chain(&error)));
         Vec::new()
     });
@@ -45,7 +45,7 @@ async fn rebuild(member: &Member, database: &str) -> io::Result<()> {
         .env("PGPASSWORD", member.settings.password.reveal())
         .env("PGDATABASE", database)
         // The standby may be gone. Clients are not let in before the standby has this work.
-        .env("PGOPTIONS", format!("{SESSION} -c synchronous_commit=local"))
-        .stdin(input(REINDEX)?);
+        .env("PGOPTIONS", format!("{SESSION_OPTIONS} -c synchronous_commit=local"))
+        .stdin(input(REINDEX_SCRIPT)?);
     blocking(move || run(&mut psql)).await
 }

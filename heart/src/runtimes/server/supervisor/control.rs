@@ -12,7 +12,7 @@ use super::member::{Member, grant_expiry, query_failed};
 use crate::machine::clock::BootTime;
 
 /// A query for the fields of a [`Lineage`]. The first timeline has no history file.
-const LINEAGE: &str = "SELECT system_identifier::text, \
+const LINEAGE_QUERY: &str = "SELECT system_identifier::text, \
     coalesce(pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', \
     0, 900000, true), ''), \
     (SELECT sum(pg_database_size(oid))::bigint FROM pg_database) FROM pg_control_system()";
@@ -74,6 +74,6 @@ async fn describe(member: &Member) -> io::Result<Option<Lineage>> {
         return Ok(None);
     }
     let client = member.connect().await.map_err(query_failed)?;
-    let row = client.query_one(LINEAGE, &[]).await.map_err(query_failed)?;
+    let row = client.query_one(LINEAGE_QUERY, &[]).await.map_err(query_failed)?;
     Ok(Some(Lineage { system: row.get(0), history: row.get(1), bytes: row.get::<_, i64>(2).unsigned_abs() }))
 }

@@ -16,8 +16,8 @@ use super::disk::FREE_MIN_BYTES;
 use super::member::{Member, log, standby_signal};
 use super::process::connection_to;
 use crate::machine::clock::BootTime;
-use crate::runtimes::server::PASSWORD;
-use crate::runtimes::server::postgres::{LIVE, base_backup_program, remove_partial_copies};
+use crate::runtimes::server::PASSWORD_VARIABLE;
+use crate::runtimes::server::postgres::{LIVE_DIRECTORY, base_backup_program, remove_partial_copies};
 
 /// Kills a process group when it is dropped. `pg_basebackup` has a child that would outlive it.
 struct ProcessGroup(Option<Pid>);
@@ -47,7 +47,7 @@ pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Li
     let child = Command::new(base_backup_program()?)
         .args(["--checkpoint=fast", "--no-manifest", "--no-password", "--dbname", &connection_to(primary), "--pgdata"])
         .arg(&copy)
-        .env_remove(PASSWORD)
+        .env_remove(PASSWORD_VARIABLE)
         .env("PGPASSWORD", member.settings.password.reveal())
         .stderr(Stdio::piped())
         .process_group(0)
@@ -82,7 +82,7 @@ pub(super) async fn delete_data(member: &Member) -> io::Result<()> {
 
 /// A name that no earlier attempt has used, because its removal may still be in progress.
 fn partial_name(member: &Member) -> PathBuf {
-    member.settings.data.join(format!("{LIVE}.copy-{}.partial", BootTime::now().0))
+    member.settings.data.join(format!("{LIVE_DIRECTORY}.copy-{}.partial", BootTime::now().0))
 }
 
 async fn remove_partial(member: &Member) -> io::Result<()> {

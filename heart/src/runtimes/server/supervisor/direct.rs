@@ -23,7 +23,7 @@ use crate::runtimes::server::postgres::POSTGRES;
 /// The file by which the heart asks for the gate.
 const NEEDS_GATE: &str = "needs-gate";
 /// The file that exists while PostgreSQL listens, but still refuses clients.
-const STARTING: &str = "starting";
+const STARTING_FILE: &str = "starting";
 /// The time between two looks at a PostgreSQL that is starting.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time between two looks for the heart's file.
@@ -35,7 +35,7 @@ fn signal_file(assigned: &AssignedInstance, directory: &WorkDirectory, name: &st
 
 /// The file that must be gone before an instance counts as started, if it is a PostgreSQL.
 pub(crate) fn starting_file(assigned: &AssignedInstance, directory: &WorkDirectory) -> Option<PathBuf> {
-    signal_file(assigned, directory, STARTING)
+    signal_file(assigned, directory, STARTING_FILE)
 }
 
 /// Tells the supervisor of an instance whether a standby is wanted, if it is a PostgreSQL.
@@ -57,7 +57,7 @@ pub(crate) fn follow_assignment(assigned: &AssignedInstance, directory: &WorkDir
 
 /// Serves until the gate is needed. Returns true if clients could connect meanwhile.
 pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Result<bool> {
-    let [needs_gate, starting] = [NEEDS_GATE, STARTING].map(|name| std::env::temp_dir().join(name));
+    let [needs_gate, starting] = [NEEDS_GATE, STARTING_FILE].map(|name| std::env::temp_dir().join(name));
     remove_if_present(&starting)?;
     if std::env::var_os(DIRECT_VARIABLE).is_none() || member.duty() != Some(ServerDuty::Single) {
         return Ok(false);
@@ -73,10 +73,10 @@ pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Resul
 
     postgres.stop(None).await;
     postgres.start(member, Mode::Direct).await?;
-    while_running(postgres, until(|| member.accepts_connections(), START_POLL_INTERVAL)).await?;
+    while_running(postgres, wait_until(|| member.accepts_connections(), START_POLL_INTERVAL)).await?;
     remove_if_present(&starting)?;
 
-    while_running(postgres, until(|| needs_gate.exists(), POLL_INTERVAL)).await?;
+    while_running(postgres, wait_until(|| needs_gate.exists(), POLL_INTERVAL)).await?;
     log("restarting once, because a standby is wanted");
     let checkpoint = async {
         member.connect_at((Ipv4Addr::LOCALHOST, member.settings.port).into()).await?.batch_execute("CHECKPOINT").await
@@ -96,7 +96,7 @@ async fn while_running(postgres: &mut Postgres, work: impl Future<Output = ()>) 
     }
 }
 
-async fn until(condition: impl Fn() -> bool, interval: Duration) {
+async fn wait_until(condition: impl Fn() -> bool, interval: Duration) {
     while !condition() {
         host::delay(interval).await;
     }

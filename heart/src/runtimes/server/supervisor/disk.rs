@@ -19,8 +19,8 @@ const WRITE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Keeps the disk's trouble in the server's status up to date.
 pub(super) async fn watch(member: Arc<Member>) {
-    let report = |trouble| {
-        member.condition.send_modify(|condition| condition.disk_error = trouble);
+    let report = |problem| {
+        member.condition.send_modify(|condition| condition.disk_error = problem);
     };
 
     let mut roles = member.role.subscribe();

@@ -10,7 +10,7 @@ use host::sync_directory;
 use rustix::fs::{Mode, OFlags, open};
 use serde_json::Value;
 
-use super::member::{FORCED, ROLE};
+use super::member::{FORCED_FILE, ROLE_FILE};
 use crate::machine::directories::{Directories, run_directories};
 use crate::process::shim::StoredSpecification;
 use crate::runtimes::is_managed_server;
@@ -23,7 +23,7 @@ const ROLE_MAX_BYTES: u64 = 4096;
 pub struct LeasedPrimary {
     /// The name of its server, such as `db.shop`.
     pub name: String,
-    /// Its workspace.
+    /// The workspace of the server.
     pub workspace: String,
     directory: PathBuf,
 }
@@ -69,7 +69,7 @@ impl LeasedPrimary {
     /// # Errors
     /// If its directory cannot be written.
     pub fn force(&self) -> io::Result<()> {
-        match File::create_new(self.directory.join(FORCED)) {
+        match File::create_new(self.directory.join(FORCED_FILE)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => sync_directory(&self.directory),
         }
@@ -79,6 +79,6 @@ impl LeasedPrimary {
 /// The directory belongs to the server's user, so a link, a pipe or a huge file must do no harm.
 fn read_role(directory: &Path) -> Option<ServerRole> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = File::from(open(directory.join(ROLE), flags, Mode::empty()).ok()?);
+    let file = File::from(open(directory.join(ROLE_FILE), flags, Mode::empty()).ok()?);
     serde_json::from_reader(file.take(ROLE_MAX_BYTES)).ok()
 }

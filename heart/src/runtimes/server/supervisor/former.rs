@@ -1,4 +1,4 @@
-//! The data of a former primary: finds out whether it can follow its successor, and what only it has.
+//! Finds out whether a former primary can follow its successor, and which of its data the successor lacks.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
@@ -9,13 +9,13 @@ use common::replication::Lineage;
 use common::wal_archive::position;
 use host::{blocking, remove_if_present, sync_directory};
 
-use super::member::{FORCED, Member, log, standby_signal};
-use crate::runtimes::server::postgres::{LIVE, major_of_data, program_for};
+use super::member::{FORCED_FILE, Member, log, standby_signal};
+use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data, program_for};
 
 /// The control file in a data directory.
 const CONTROL_FILE: &str = "global/pg_control";
 /// The line of the control file that identifies a database and all its copies.
-const SYSTEM: &str = "Database system identifier:";
+const SYSTEM_IDENTIFIER_LABEL: &str = "Database system identifier:";
 /// The most bytes between the start of a checkpoint's record and the next record, with the header of a page.
 const CHECKPOINT_MAX_BYTES: u64 = 200;
 /// The length of a log segment's name, and of the timeline at its beginning.
@@ -40,11 +40,11 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     let live = member.live_dir();
     let is_foreign = may_be_foreign(&live, &successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
-        let name = format!("{LIVE}.kept-{}", member.role().epoch);
+        let name = format!("{LIVE_DIRECTORY}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
         log(&format!("this server has data that the primary may lack: keeping it in `{name}`"));
     }
-    remove_if_present(&data.join(FORCED))?;
+    remove_if_present(&data.join(FORCED_FILE))?;
     sync_directory(data)?;
 
     if !live.exists() || standby_signal(&live).exists() {
@@ -81,7 +81,7 @@ fn may_be_foreign(data: &Path, system: &str) -> bool {
         return false;
     }
 
-    match control_field(data, SYSTEM) {
+    match control_field(data, SYSTEM_IDENTIFIER_LABEL) {
         Ok(own_system) => own_system != system,
         Err(error) => {
             log(&format!("could not check which database this server's data belongs to: {error}"));
@@ -91,7 +91,7 @@ fn may_be_foreign(data: &Path, system: &str) -> bool {
 }
 
 /// One of the programs of the data's version.
-fn tool(data: &Path, name: &str) -> io::Result<Command> {
+fn tool_command(data: &Path, name: &str) -> io::Result<Command> {
     let mut command = Command::new(program_for(major_of_data(data)?)?.with_file_name(name));
     command.env_clear().stderr(Stdio::null());
     Ok(command)
@@ -99,7 +99,7 @@ fn tool(data: &Path, name: &str) -> io::Result<Command> {
 
 /// A value from the data's control file.
 fn control_field(data: &Path, name: &str) -> io::Result<String> {
-    let output = tool(data, "pg_controldata")?.arg(data).stderr(Stdio::piped()).output()?;
+    let output = tool_command(data, "pg_controldata")?.arg(data).stderr(Stdio::piped()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
     value.ok_or_else(|| {
@@ -122,7 +122,7 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
         return Ok(Divergence::None);
     }
 
-    let mut dump = tool(data, "pg_waldump")?
+    let mut dump = tool_command(data, "pg_waldump")?
         .args(["--rmgr=Transaction", "--start", fork, "--timeline", &timeline.to_string(), "--path"])
         .arg(data.join("pg_wal"))
         .stdout(Stdio::piped())

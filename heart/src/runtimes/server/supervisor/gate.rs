@@ -33,7 +33,7 @@ const BUFFER_BYTES: usize = 32 << 10;
 /// The delay after a failure to accept, which usually means that no file descriptors are left.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The parameter in the first message of a standby. PostgreSQL then checks that the account may replicate.
-const REPLICATION: &[u8] = b"\0replication\0true\0";
+const REPLICATION_PARAMETER: &[u8] = b"\0replication\0true\0";
 
 /// The reason that clients and the log are given when a primary has no lease.
 pub(super) const NO_LEASE: &str = "this server has stopped serving, because neither its standby nor a pacemaker \
@@ -87,7 +87,7 @@ async fn handle(mut client: TcpStream, member: &Member) -> io::Result<()> {
         return timeout(GREETING_TIMEOUT, control::handle(client, member)).await?;
     }
 
-    let is_standby = first_message.windows(REPLICATION.len()).any(|part| part == REPLICATION);
+    let is_standby = first_message.windows(REPLICATION_PARAMETER.len()).any(|part| part == REPLICATION_PARAMETER);
     let is_replication = is_standby && member.access.borrow().is_primary;
     let needs_lease = if is_replication { None } else { Some(member) };
     if let Err(refusal) = admit(needs_lease).await {

@@ -15,12 +15,12 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::machine::clock::BootTime;
 use crate::runtimes::server::ServerSettings;
-use crate::runtimes::server::postgres::{LIVE, major_of_data};
+use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data};
 
 /// The file with the role, next to the data.
-pub(super) const ROLE: &str = "role.json";
+pub(super) const ROLE_FILE: &str = "role.json";
 /// The file that makes a primary serve without a lease, until the leader has recorded that it is alone.
-pub(super) const FORCED: &str = "forced";
+pub(super) const FORCED_FILE: &str = "forced";
 /// The end of a lease that does not expire.
 pub(super) const FOREVER: BootTime = BootTime(u64::MAX);
 /// The ports that PostgreSQL may use on its loopback address. They are below the ports of instances and of outgoing
@@ -75,7 +75,7 @@ impl Access {
 impl Member {
     /// Reads the stored role. A server that `joins` a primary ignores a role from a time when it was the only server.
     pub(super) fn load(settings: ServerSettings, joins: bool) -> io::Result<Self> {
-        let stored: ServerRole = match fs::read(settings.data.join(ROLE)) {
+        let stored: ServerRole = match fs::read(settings.data.join(ROLE_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => ServerRole::default(),
             text => serde_json::from_slice(&text?)?,
         };
@@ -106,10 +106,10 @@ impl Member {
     /// Stores a role, and then takes it. This blocks, so nothing else happens in between.
     pub(super) fn take_role(&self, role: ServerRole) -> io::Result<()> {
         let data = &self.settings.data;
-        write_private(&data.join(ROLE), &serde_json::to_vec(&role)?)?;
+        write_private(&data.join(ROLE_FILE), &serde_json::to_vec(&role)?)?;
         let ends_force = matches!(role.duty, ServerDuty::Single | ServerDuty::Alone(_)) && self.is_forced();
         if ends_force {
-            remove_if_present(&data.join(FORCED))?;
+            remove_if_present(&data.join(FORCED_FILE))?;
         }
         sync_directory(data)?;
 
@@ -126,7 +126,7 @@ impl Member {
     }
 
     pub(super) fn is_forced(&self) -> bool {
-        self.settings.data.join(FORCED).exists()
+        self.settings.data.join(FORCED_FILE).exists()
     }
 
     pub(super) fn set_lease(&self, until: BootTime) {
@@ -165,7 +165,7 @@ impl Member {
 
     /// PostgreSQL's data directory.
     pub(super) fn live_dir(&self) -> PathBuf {
-        self.settings.data.join(LIVE)
+        self.settings.data.join(LIVE_DIRECTORY)
     }
 
     /// True once PostgreSQL has finished its start.

@@ -29,7 +29,7 @@ const QUERY_LIMIT: Duration = Duration::from_secs(3);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for the end of the log on this disk and on the standby's, and whether commits wait for the standby.
-const PROBE: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint, (max(flush_lsn) - '0/0')::bigint, \
+const PROBE_QUERY: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint, (max(flush_lsn) - '0/0')::bigint, \
     coalesce(bool_or(sync_state = 'sync'), false) \
     FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming'";
 
@@ -178,7 +178,7 @@ async fn renew(member: &Member, standby: Option<Partner>) -> bool {
 
 async fn probe(client: &Client, standby: Option<Partner>) -> io::Result<Probe> {
     let name = standby.map(|standby| standby_name(standby.node));
-    let row = with_timeout(client.query_one(PROBE, &[&name])).await?;
+    let row = with_timeout(client.query_one(PROBE_QUERY, &[&name])).await?;
     Ok(Probe { primary: row.get(0), standby: row.get(1), is_synchronous: row.get(2) })
 }
 

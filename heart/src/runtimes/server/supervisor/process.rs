@@ -17,7 +17,7 @@ use crate::runtimes::server::postgres::command;
 
 /// The settings of both servers of a pair. A crash ends PostgreSQL, because its own recovery would show clients commits
 /// that the standby may lack.
-const REPLICATION: &str = "\
+const REPLICATION_SETTINGS: &str = "\
 restart_after_crash = off
 wal_keep_size = 64MB
 wal_receiver_create_temp_slot = on
@@ -125,12 +125,12 @@ fn configure(member: &Member, mode: Mode) -> io::Result<bool> {
         Mode::Direct | Mode::Single => String::new(),
         Mode::Primary(standby) => {
             let name = standby.map(standby_name).unwrap_or_default();
-            format!("{REPLICATION}synchronous_standby_names = '{name}'\n")
+            format!("{REPLICATION_SETTINGS}synchronous_standby_names = '{name}'\n")
         }
         Mode::Standby(primary) => {
             let connection = connection_to(primary);
             let name = standby_name(member.role().node);
-            format!("{REPLICATION}primary_conninfo = '{connection} application_name={name}'\n")
+            format!("{REPLICATION_SETTINGS}primary_conninfo = '{connection} application_name={name}'\n")
         }
     };
 

@@ -30,7 +30,7 @@ const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
 /// The shortest time for which a standby keeps log: two rounds of the archive.
 const WAL_RETENTION: Duration = Duration::from_secs(120);
 /// A query for the position up to which the log is applied, and whether more is arriving.
-const PROGRESS: &str =
+const PROGRESS_QUERY: &str =
     "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 
 /// Streams from the primary, and first copies its data if necessary.
@@ -132,7 +132,7 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             continue;
         };
 
-        while let Ok(row) = with_timeout(client.query_one(PROGRESS, &[])).await {
+        while let Ok(row) = with_timeout(client.query_one(PROGRESS_QUERY, &[])).await {
             let applied: Option<String> = row.get(0);
             let is_streaming: bool = row.get(1);
             let has_advanced = applied != position;
@@ -167,7 +167,7 @@ async fn keep_recent_log(member: &Member) -> Infallible {
             let client = member.connect().await?;
             client.execute(create, &[&SLOT]).await?;
             client.execute(advance, &[&SLOT, &earlier_position]).await?;
-            client.query_one(PROGRESS, &[]).await
+            client.query_one(PROGRESS_QUERY, &[]).await
         });
         let progress = round.await;
 

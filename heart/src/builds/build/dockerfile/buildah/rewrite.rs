@@ -12,13 +12,13 @@ use common::digest::Digest;
 use crate::builds::build::dockerfile::{Refusal, SCRIPT, Variables};
 
 /// The name of the build context with the here-documents, as in `buildah.sh`.
-const CONTEXT: &str = "pm-here-documents";
+const CONTEXT_NAME: &str = "pm-here-documents";
 
 /// Flags that only tune Docker's cache or its health checks, or that name the network which builds have anyway.
 const DROPPED_FLAGS: [&str; 4] = ["--link", "--start-interval", "--network=default", "--network=host"];
 
 /// The advice for an instruction that this node cannot build.
-const ALTERNATIVES: &str =
+const ALTERNATIVES_ADVICE: &str =
     "do without it, let the node fetch BuildKit, or build the image elsewhere and deploy it from a registry";
 
 /// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
@@ -163,7 +163,7 @@ impl Rewriter<'_> {
             }
             "WORKDIR" => {
                 let path = self.expand(&template(arguments, QUOTES));
-                if let Some(path) = self.absolute(&path) {
+                if let Some(path) = self.absolute_path(&path) {
                     self.stage.variables.insert(WORKING_DIRECTORY.to_owned(), path);
                 }
             }
@@ -174,8 +174,8 @@ impl Rewriter<'_> {
         let arguments = resolved_arguments.as_deref().unwrap_or(arguments);
         let lines = match name {
             _ if instruction.documents.is_empty() => vec![format!("{name}{flags} {arguments}")],
-            "RUN" => vec![format!("RUN{flags} {}", self.run(instruction))],
-            _ => self.copy(instruction, &flags),
+            "RUN" => vec![format!("RUN{flags} {}", self.rewrite_run(instruction))],
+            _ => self.rewrite_copy(instruction, &flags),
         };
 
         self.output.text.push_str(&instruction.comments);
@@ -239,13 +239,13 @@ impl Rewriter<'_> {
     fn refuse_on_oldest(&mut self, line: usize, feature: &str) {
         let installed = self.inputs.version;
         if installed <= OLDEST_VERSION {
-            let reason = format!("buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES}");
+            let reason = format!("buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES_ADVICE}");
             self.refuse(line, reason);
         }
     }
 
     /// A path in the working directory; none if that directory comes from a base image that is not known yet.
-    fn absolute(&mut self, path: &str) -> Option<String> {
+    fn absolute_path(&mut self, path: &str) -> Option<String> {
         let directory = self.stage.variables.get(WORKING_DIRECTORY);
         if directory.is_none() && self.stage.unknown_image.is_some() && !path.starts_with('/') {
             return None;
@@ -258,11 +258,11 @@ impl Rewriter<'_> {
 
     /// The options of a `--mount`. Buildah wants an absolute target. It also hangs on locks, which it does not need,
     /// because it runs one step at a time.
-    fn mount(&mut self, options: &str) -> String {
+    fn rewrite_mount(&mut self, options: &str) -> String {
         let options = options.split(',').map(|option| match option.split_once('=') {
             Some(("sharing", _)) => "sharing=shared".to_owned(),
             Some((key @ ("target" | "dst" | "destination"), path)) if !path.starts_with(['/', '$', '"', '\'']) => {
-                let absolute = self.absolute(path);
+                let absolute = self.absolute_path(path);
                 self.stage.needs_image |= absolute.is_none() || self.stage.has_unknown_variable;
                 format!("{key}={}", absolute.as_deref().unwrap_or(path))
             }
@@ -380,7 +380,7 @@ impl Rewriter<'_> {
             }
 
             if name == "--mount" {
-                flags.extend([" --mount=", &self.mount(value)]);
+                flags.extend([" --mount=", &self.rewrite_mount(value)]);
             } else {
                 flags.extend([" ", flag]);
             }
@@ -407,7 +407,7 @@ impl Rewriter<'_> {
                 && needed > installed
             {
                 let reason = format!(
-                    "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: {ALTERNATIVES}",
+                    "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: {ALTERNATIVES_ADVICE}",
                     instruction.name
                 );
                 self.refuse(instruction.line, reason);
@@ -417,7 +417,7 @@ impl Rewriter<'_> {
     }
 
     /// The command of a `RUN`, on one line. It stays in the shell form, so that the image's `SHELL` runs it.
-    fn run(&mut self, instruction: &Instruction) -> String {
+    fn rewrite_run(&mut self, instruction: &Instruction) -> String {
         let mut script = instruction.arguments.clone();
         match &instruction.documents[..] {
             [only] if only.word == script => {
@@ -425,7 +425,7 @@ impl Rewriter<'_> {
                 if script.starts_with("#!") {
                     let path = self.store(SCRIPT, script);
                     return format!(
-                        "--mount=type=bind,from={CONTEXT},source={path},target=/.here-document /.here-document"
+                        "--mount=type=bind,from={CONTEXT_NAME},source={path},target=/.here-document /.here-document"
                     );
                 }
             }
@@ -443,7 +443,7 @@ impl Rewriter<'_> {
     }
 
     /// The instructions for a `COPY` or `ADD`: one for its ordinary sources, and one for each here-document.
-    fn copy(&mut self, instruction: &Instruction, flags: &str) -> Vec<String> {
+    fn rewrite_copy(&mut self, instruction: &Instruction, flags: &str) -> Vec<String> {
         let mut sources: Vec<_> = words(&instruction.arguments).collect();
         let destination = sources.pop().unwrap_or_default();
         sources.retain(|word| !word.starts_with("<<"));
@@ -458,15 +458,15 @@ impl Rewriter<'_> {
         document_flags.extend(words(flags).filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")));
         for document in &instruction.documents {
             let is_special = |character: char| !character.is_alphanumeric() && !"._-+@".contains(character);
-            let text = self.content(document, instruction.line);
+            let text = self.document_content(document, instruction.line);
             let path = self.store(&document.delimiter.replace(is_special, "_"), text);
-            lines.push(format!("COPY --from={CONTEXT} {} {path} {destination}", document_flags.join(" ")));
+            lines.push(format!("COPY --from={CONTEXT_NAME} {} {path} {destination}", document_flags.join(" ")));
         }
         lines
     }
 
     /// The file that a here-document becomes. Variables are expanded, unless its delimiter is quoted.
-    fn content(&mut self, document: &HereDocument, line: usize) -> String {
+    fn document_content(&mut self, document: &HereDocument, line: usize) -> String {
         let text = document.text.as_deref().unwrap_or_default();
         if document.word.contains(QUOTES) {
             return text.to_owned();
