@@ -29,7 +29,7 @@ const WARM_UP: usize = 3;
 /// The time between two checks for an answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long to wait for an answer.
-const LIMIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -60,13 +60,13 @@ async fn main() -> Result<()> {
 
     let instances = dev.instances("bench").await?;
     println!("{:<58}{:>9}{:>9}", "milliseconds", "p50", "p99");
-    row("the application's own start, to its first 200", &mut baselines);
-    row("pm deploy, to the new version's first 200", &mut first_answers);
-    row("pm deploy, to its end (promoted, drained)", &mut totals);
-    row("what the platform adds to the first 200", &mut added);
+    print_row("the application's own start, to its first 200", &mut baselines);
+    print_row("pm deploy, to the new version's first 200", &mut first_answers);
+    print_row("pm deploy, to its end (promoted, drained)", &mut totals);
+    print_row("what the platform adds to the first 200", &mut added);
 
     let pid = instances[0].pid.context("the instance has a process")?;
-    memory(&dev, pid).await?;
+    print_memory_usage(&dev, pid).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -119,7 +119,7 @@ async fn wait_for_response(address: SocketAddr, host: &str) -> Result<()> {
         if poll.await.is_ok_and(|answer| answer.status == 200) {
             return Ok(());
         }
-        ensure!(started.elapsed() < LIMIT, "no answer from {host} at {address}");
+        ensure!(started.elapsed() < RESPONSE_TIMEOUT, "no answer from {host} at {address}");
         interval.tick().await;
     }
 }
@@ -128,7 +128,7 @@ fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-fn row(name: &str, samples: &mut [f64]) {
+fn print_row(name: &str, samples: &mut [f64]) {
     samples.sort_by(f64::total_cmp);
     println!("{name:<58}{:>9.1}{:>9.1}", quantile(samples, 0.50), quantile(samples, 0.99));
 }
@@ -170,9 +170,9 @@ async fn start_bare_heart(data: &Path) -> Result<Child> {
 }
 
 /// Prints how much memory the processes use.
-async fn memory(dev: &DevProcess, application: u32) -> Result<()> {
+async fn print_memory_usage(dev: &DevProcess, application: u32) -> Result<()> {
     println!("\n{:<58}{:>9}{:>9}", "KiB of memory", "PSS", "private");
-    let shim = parent(application)?;
+    let shim = parent_pid(application)?;
     let heart = start_bare_heart(&dev.directory().join("bare-heart")).await?;
     for (name, pid) in [
         ("pm dev with all three roles", dev.pid()?),
@@ -186,7 +186,7 @@ async fn memory(dev: &DevProcess, application: u32) -> Result<()> {
     Ok(())
 }
 
-fn parent(pid: u32) -> Result<u32> {
+fn parent_pid(pid: u32) -> Result<u32> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     status
         .lines()

@@ -16,9 +16,9 @@ use serde_json::Value;
 /// Rounds that are timed, unless the first argument says otherwise.
 const ROUNDS: usize = 30;
 /// Instances of the application.
-const QUANTITY: usize = 6;
+const INSTANCE_COUNT: usize = 6;
 /// Enough requests to reach all instances with high probability, when each chooses between two at random.
-const SWEEP_REQUESTS: usize = QUANTITY * 8;
+const SWEEP_REQUESTS: usize = INSTANCE_COUNT * 8;
 /// How long one answer is waited for.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 
@@ -30,7 +30,7 @@ async fn main() -> Result<()> {
         .context("the first argument is the number of rounds")?;
     let cluster = NamespaceCluster::start(&[ALL_ROLES; 3]).await?;
     let mut application = TestApp::server("web", "body")?;
-    application.set("/instances/0/quantity", QUANTITY.into())?;
+    application.set("/instances/0/quantity", INSTANCE_COUNT.into())?;
     cluster.deploy(&application).await?;
 
     let mut all_times = Vec::new();
@@ -53,8 +53,8 @@ async fn main() -> Result<()> {
     }
 
     println!("\n{:<44}{:>8}{:>8}{:>8}", "milliseconds", "p50", "p99", "rounds");
-    row("cable cut to replaced and routed", &mut all_times);
-    row("  when the machine was the leader's", &mut leader_times);
+    print_row("cable cut to replaced and routed", &mut all_times);
+    print_row("  when the machine was the leader's", &mut leader_times);
     cluster.mark_passed();
     Ok(())
 }
@@ -98,7 +98,7 @@ async fn time_failover(cluster: &NamespaceCluster, dead: u8) -> Result<Duration>
             let instance: u64 = answer.get("instance")?.as_str()?.parse().ok()?;
             seen.insert(instance);
         }
-        (seen.len() >= QUANTITY && seen.is_disjoint(&lost_instances)).then_some(())
+        (seen.len() >= INSTANCE_COUNT && seen.is_disjoint(&lost_instances)).then_some(())
     })
     .await?;
     Ok(started.elapsed())
@@ -107,7 +107,7 @@ async fn time_failover(cluster: &NamespaceCluster, dead: u8) -> Result<Duration>
 /// Puts the cable back and waits until the cluster has recovered completely.
 async fn reconnect(cluster: &NamespaceCluster, dead: u8) -> Result<()> {
     cluster.network.plug(dead)?;
-    cluster.has_servers(QUANTITY).await?;
+    cluster.has_servers(INSTANCE_COUNT).await?;
     cluster.wait_for_contact(dead).await?;
     cluster.wait_caught_up(dead).await
 }
@@ -116,7 +116,7 @@ fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-fn row(name: &str, samples: &mut [Duration]) {
+fn print_row(name: &str, samples: &mut [Duration]) {
     samples.sort_unstable();
     if let Some(last) = samples.len().checked_sub(1) {
         // Rank of the nearest sample: with thirty of them the p99 is the worst.

@@ -17,10 +17,10 @@ use tokio::process::{Child, Command};
 /// Rounds that are timed, unless the first argument says otherwise.
 const ROUNDS: usize = 20;
 /// Files of the application, and the directories that they are in.
-const FILES: u32 = 4_000;
-const DIRECTORIES: u32 = 40;
+const FILE_COUNT: u32 = 4_000;
+const DIRECTORY_COUNT: u32 = 40;
 /// The number of words in a file, which makes about five thousand bytes.
-const WORDS: u32 = 700;
+const WORDS_PER_FILE: u32 = 700;
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -31,8 +31,8 @@ async fn main() -> Result<()> {
 
     let site = TestApp::site("bench", "ready")?;
     let root = site.path().join("site");
-    for file in 0..FILES {
-        let directory = root.join((file % DIRECTORIES).to_string());
+    for file in 0..FILE_COUNT {
+        let directory = root.join((file % DIRECTORY_COUNT).to_string());
         fs::create_dir_all(&directory)?;
         fs::write(directory.join(format!("{file}.txt")), text(file, 0))?;
     }
@@ -46,16 +46,16 @@ async fn main() -> Result<()> {
     let mut uploaded = Vec::new();
     let mut synced = Vec::new();
     for round in 0..=rounds {
-        let changed = u32::try_from(round)? * 97 % FILES;
-        let path = format!("{}/{changed}.txt", changed % DIRECTORIES);
+        let changed = u32::try_from(round)? * 97 % FILE_COUNT;
+        let path = format!("{}/{changed}.txt", changed % DIRECTORY_COUNT);
         fs::write(root.join(path), text(changed, 1 + u32::try_from(round)?))?;
 
-        let before = received(&dev).await?;
+        let before = received_package_bytes(&dev).await?;
         let started = Instant::now();
         let deploy = ["deploy", "--no-promote", "--detach", site.argument()?];
         dev.pm(&deploy).await?.success()?;
         let elapsed = started.elapsed();
-        let bytes = received(&dev).await? - before;
+        let bytes = received_package_bytes(&dev).await? - before;
 
         // Run only one deployment at a time.
         eventually("the deployment has ended", || async {
@@ -75,7 +75,7 @@ async fn main() -> Result<()> {
         uploaded.push(bytes);
     }
 
-    println!("{FILES} files, {full_size} bytes as a package; one is changed\n");
+    println!("{FILE_COUNT} files, {full_size} bytes as a package; one is changed\n");
     println!("{:<40}{:>12}{:>12}", "median of a round", "ms", "bytes");
     for (name, times, bytes) in
         [("pm deploy, to its answer", &mut deploys, &mut uploaded), ("rsync -a", &mut syncs, &mut synced)]
@@ -92,7 +92,7 @@ async fn main() -> Result<()> {
 /// Words that compress as prose does.
 fn text(file: u32, round: u32) -> String {
     let mut number = file.wrapping_mul(2_654_435_761) ^ round;
-    let words = (0..WORDS).map(|_| {
+    let words = (0..WORDS_PER_FILE).map(|_| {
         number = number.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         format!("word{}", number >> 20)
     });
@@ -100,7 +100,7 @@ fn text(file: u32, round: u32) -> String {
 }
 
 /// Bytes of packages that the cluster was sent.
-async fn received(dev: &DevProcess) -> Result<u64> {
+async fn received_package_bytes(dev: &DevProcess) -> Result<u64> {
     let metrics = dev.metrics().await?;
     let name = "packages_received_bytes_total ";
     let count = metrics.lines().filter(|line| !line.starts_with('#')).find_map(|line| Some(line.split_once(name)?.1));

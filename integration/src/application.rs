@@ -17,7 +17,7 @@ make_server("0.0.0.0", int(os.environ["PORT"]), application).serve_forever()
 "#;
 
 /// A small Python server with the behavior that tests need; see the file.
-const SERVER: &str = include_str!("application/server.py");
+const SERVER_SCRIPT: &str = include_str!("application/server.py");
 
 /// A directory with an application that can be deployed. Its manifest is JSON, which is also YAML.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl TestApp {
     /// If the directory cannot be written.
     pub fn server(name: &str, body: &str) -> Result<Self> {
         let application = Self::command(name, "python3 -u server.py %(port)d")?;
-        application.file("server.py", SERVER)?;
+        application.file("server.py", SERVER_SCRIPT)?;
         application.file("body.txt", body)?;
         Ok(application)
     }

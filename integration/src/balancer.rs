@@ -25,7 +25,7 @@ const CONNECTION_LIMIT: Duration = Duration::from_secs(1);
 /// How long a router may take to answer, which includes waiting for the application's machine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// How many routers a request is sent to at most.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// How many failures are recorded in full.
 const MAX_FAILURES: usize = 5;
 
@@ -123,7 +123,7 @@ impl Routers {
             candidates.rotate_left(first);
         }
 
-        candidates.into_iter().map(|router| router.address).take(ATTEMPTS).collect()
+        candidates.into_iter().map(|router| router.address).take(MAX_ATTEMPTS).collect()
     }
 
     fn set(&mut self, address: SocketAddr, is_healthy: bool) {

@@ -31,7 +31,7 @@ pub use options::DevOptions;
 const LOG_LINES_SHOWN: usize = 60;
 
 /// The needs of an isolated cluster.
-const ISOLATION: [Need; 3] = [need::ROOT, need::IPROUTE, need::NFTABLES];
+const ISOLATION_NEEDS: [Need; 3] = [need::ROOT, need::IPROUTE, need::NFTABLES];
 
 /// A one-node cluster in its own process, with all of its files.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl DevProcess {
         process.spawn()?;
         process.ready().await?;
 
-        let should_isolate = process.options.isolated && ISOLATION.iter().all(Need::is_met);
+        let should_isolate = process.options.isolated && ISOLATION_NEEDS.iter().all(Need::is_met);
         if should_isolate || std::env::var_os("PM_TEST_ISOLATED").is_some() {
             process.pm(&["cluster", "isolate", "--yes"]).await?.success()?;
         }

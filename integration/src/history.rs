@@ -93,7 +93,7 @@ struct AcknowledgedWrite {
 }
 
 impl History {
-    /// Starts the writers, each of which begins with the next of these pacemakers.
+    /// Starts the writers. Their first pacemakers are taken from `clients` in turn.
     pub fn start(clients: &[Client], options: &HistoryOptions) -> Self {
         let stop = CancellationToken::new();
         let record = Record {
@@ -127,7 +127,7 @@ impl History {
     /// If the wait times out, a write is refused, or the writers have used up their writes.
     pub async fn wait_for(&self, more: usize) -> Result<()> {
         let from = Instant::now();
-        self.shared.allow(more);
+        self.shared.allow_more_writes(more);
 
         eventually("writes are acknowledged", || async {
             let record = self.shared.record();
@@ -151,7 +151,7 @@ impl History {
     /// If that takes too long.
     pub async fn wait_done(&self) -> Result<()> {
         let max_writes = self.shared.options.max_writes;
-        self.shared.allow(max_writes);
+        self.shared.allow_more_writes(max_writes);
         eventually("all writes are acknowledged", || async { (self.acknowledged() >= max_writes).then_some(()) })
             .await
             .with_context(|| format!("{} of {max_writes} are", self.acknowledged()))
@@ -171,7 +171,7 @@ impl Shared {
     }
 
     /// Lets the writers start this many more writes, up to the maximum.
-    fn allow(&self, more: usize) {
+    fn allow_more_writes(&self, more: usize) {
         let mut record = self.record();
         record.allowed = record.allowed.max(record.attempted + more);
     }

@@ -17,7 +17,7 @@ use crate::waiting::eventually;
 /// How long an answer may take before the request counts as failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The time between two requests of a load. Unpaced, it would starve the failure detectors of other tests.
-const INTERVAL: Duration = Duration::from_millis(10);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 /// How many failures are recorded in full.
 const MAX_FAILURES: usize = 20;
 
@@ -73,7 +73,7 @@ impl Load {
         let mut tasks = JoinSet::new();
         let connections = u32::try_from(connections).unwrap_or(u32::MAX);
         for index in 0..connections {
-            let mut pace = interval_at(Instant::now() + INTERVAL * index, INTERVAL * connections);
+            let mut pace = interval_at(Instant::now() + REQUEST_INTERVAL * index, REQUEST_INTERVAL * connections);
             pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
             tasks.spawn(run_client(router, host.to_owned(), shared.clone(), pace));
         }

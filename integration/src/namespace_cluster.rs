@@ -42,7 +42,7 @@ const HTTPS_PORT: u16 = 4254;
 const LOG_LINES_SHOWN: usize = 25;
 
 /// Messages that openraft repeats while a peer is unreachable.
-const NOISE: [&str; 4] = ["HeartbeatWorker", "ReplicationCore", "update progress error", "requesting pre-vote"];
+const NOISY_LOG_MESSAGES: [&str; 4] = ["HeartbeatWorker", "ReplicationCore", "update progress error", "requesting pre-vote"];
 
 /// A cluster of machines with agents.
 #[derive(Debug)]
@@ -460,7 +460,7 @@ fn print_log_tails(directory: &Path, machines: &[u8]) {
     for machine in machines {
         // A machine whose agent never started has no log.
         let log = std::fs::read_to_string(machine::log(directory, *machine)).unwrap_or_default();
-        let is_relevant = |line: &&str| !NOISE.iter().any(|noise| line.contains(noise));
+        let is_relevant = |line: &&str| !NOISY_LOG_MESSAGES.iter().any(|noise| line.contains(noise));
         let lines: Vec<&str> = log.lines().filter(is_relevant).collect();
         let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
         eprintln!("--- the end of machine {machine}'s log\n{}", tail.join("\n"));

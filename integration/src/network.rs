@@ -38,23 +38,23 @@ use self::tools::{ip_batch, nft, run};
 
 /// One lock file for each number. They are not in a temporary directory, because the whole machine shares its
 /// namespaces.
-const LOCKS: &str = "/run/paasmaker-test-networks";
+const LOCK_DIRECTORY: &str = "/run/paasmaker-test-networks";
 /// Where `ip netns` keeps the namespaces.
 const NAMESPACES: &str = "/run/netns";
 /// The prefix of all names, followed by the number.
 const PREFIX: &str = "pmt";
 /// Networks of 198.18.0.0/16, a range that is reserved for testing networks.
-const COUNT: u8 = 200;
+const NETWORK_COUNT: u8 = 200;
 /// The interface of a machine.
-const CABLE: &str = "eth0";
+const MACHINE_INTERFACE: &str = "eth0";
 /// The last number of the test's own address.
-const OBSERVER: u8 = 254;
+const OBSERVER_OCTET: u8 = 254;
 /// More machines than any test needs.
 const MACHINES_MAX: u8 = 16;
 /// The default ports of instances.
 const INSTANCE_PORTS: &str = "20000-23999";
 /// The chains with the rules that drop packets.
-const RULES: &str = "table inet faults {
+const FAULT_CHAINS: &str = "table inet faults {
     chain hears { type filter hook input priority 0; policy accept; }
     chain says { type filter hook output priority 0; policy accept; }
 }
@@ -100,7 +100,7 @@ impl Network {
         lines.extend((1..=self.machines).map(|machine| format!("netns add {PREFIX}{number}-{machine}")));
         lines.extend([
             format!("link add {PREFIX}{number} type veth peer name test netns {switch}"),
-            format!("addr add 198.18.{number}.{OBSERVER}/24 dev {PREFIX}{number}"),
+            format!("addr add 198.18.{number}.{OBSERVER_OCTET}/24 dev {PREFIX}{number}"),
             format!("link set {PREFIX}{number} up"),
         ]);
         ip_batch(None, &lines)?;
@@ -112,7 +112,7 @@ impl Network {
         ];
         for machine in 1..=self.machines {
             let namespace = self.namespace(machine);
-            lines.push(format!("link add port{machine} type veth peer name {CABLE} netns {namespace}"));
+            lines.push(format!("link add port{machine} type veth peer name {MACHINE_INTERFACE} netns {namespace}"));
             lines.push(format!("link set port{machine} master switch up"));
         }
         ip_batch(Some(&switch), &lines)?;
@@ -124,11 +124,11 @@ impl Network {
                 Some(&namespace),
                 &[
                     "link set lo up".to_owned(),
-                    format!("addr add {address}/24 dev {CABLE}"),
-                    format!("link set {CABLE} up"),
+                    format!("addr add {address}/24 dev {MACHINE_INTERFACE}"),
+                    format!("link set {MACHINE_INTERFACE} up"),
                 ],
             )?;
-            nft(&namespace, RULES)?;
+            nft(&namespace, FAULT_CHAINS)?;
         }
         Ok(())
     }
@@ -152,13 +152,13 @@ impl Network {
         let before = self.address(machine);
         self.moved.insert(machine, last);
         let after = self.address(machine);
-        let lines = [format!("addr del {before}/24 dev {CABLE}"), format!("addr add {after}/24 dev {CABLE}")];
+        let lines = [format!("addr del {before}/24 dev {MACHINE_INTERFACE}"), format!("addr add {after}/24 dev {MACHINE_INTERFACE}")];
         ip_batch(Some(&self.namespace(machine)), &lines)
     }
 
     /// The address at which machines reach the test.
     pub fn observer(&self) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, self.number, OBSERVER)
+        Ipv4Addr::new(198, 18, self.number, OBSERVER_OCTET)
     }
 
     /// The machine's network namespace.
@@ -200,7 +200,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn drop_inbound(&self, machine: u8) -> Result<()> {
-        let rule = format!("add rule inet faults hears iifname {CABLE} ip saddr != {} drop", self.observer());
+        let rule = format!("add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -209,7 +209,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn mute(&self, machine: u8) -> Result<()> {
-        let rule = format!("add rule inet faults says oifname {CABLE} ip daddr != {} drop", self.observer());
+        let rule = format!("add rule inet faults says oifname {MACHINE_INTERFACE} ip daddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -218,7 +218,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn block_instances(&self, machine: u8) -> Result<()> {
-        let rule = format!("add rule inet faults hears iifname {CABLE} tcp dport {INSTANCE_PORTS} drop");
+        let rule = format!("add rule inet faults hears iifname {MACHINE_INTERFACE} tcp dport {INSTANCE_PORTS} drop");
         nft(&self.namespace(machine), &rule)
     }
 
@@ -228,7 +228,7 @@ impl Network {
     /// If the tool fails.
     pub fn block_api(&self, machine: u8) -> Result<()> {
         let observer = self.observer();
-        let rule = format!("add rule inet faults hears iifname {CABLE} ip saddr != {observer} tcp dport 4250 drop");
+        let rule = format!("add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {observer} tcp dport 4250 drop");
         nft(&self.namespace(machine), &rule)
     }
 
@@ -239,7 +239,7 @@ impl Network {
     pub fn lose_packets(&self, machine: u8, percent: u8) -> Result<()> {
         let observer = self.observer();
         let rule = format!(
-            "add rule inet faults hears iifname {CABLE} ip saddr != {observer} numgen random mod 100 < {percent} drop"
+            "add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {observer} numgen random mod 100 < {percent} drop"
         );
         nft(&self.namespace(machine), &rule)
     }
@@ -322,7 +322,7 @@ impl Network {
         let nothing = Path::new("");
         let (image, directory) = disk.map_or((nothing, nothing), Disk::mount);
         // This mount identifies a process of the machine that has entered a network of its own.
-        let marker = format!("mount -t tmpfs {} {LOCKS}", self.namespace(machine));
+        let marker = format!("mount -t tmpfs {} {LOCK_DIRECTORY}", self.namespace(machine));
 
         let mut command = Command::new("nsenter");
         command
@@ -362,25 +362,25 @@ impl Drop for Network {
 /// Reserves a free number.
 fn reserve_number() -> Result<(u8, File)> {
     // Start at a number that depends on the process, so that addresses are not reused immediately.
-    let start = u8::try_from(std::process::id() % u32::from(COUNT)).unwrap_or_default();
-    for step in 0..COUNT {
-        let number = u8::try_from((u16::from(start) + u16::from(step)) % u16::from(COUNT))
+    let start = u8::try_from(std::process::id() % u32::from(NETWORK_COUNT)).unwrap_or_default();
+    for step in 0..NETWORK_COUNT {
+        let number = u8::try_from((u16::from(start) + u16::from(step)) % u16::from(NETWORK_COUNT))
             .context("a number of a network is small")?;
         if let Some(lock) = lock(number)? {
             return Ok((number, lock));
         }
     }
-    bail!("all {COUNT} networks are held by other tests")
+    bail!("all {NETWORK_COUNT} networks are held by other tests")
 }
 
 /// Reserves a number if it is free.
 fn lock(number: u8) -> Result<Option<File>> {
-    std::fs::create_dir_all(LOCKS).context("making the directory of network locks")?;
+    std::fs::create_dir_all(LOCK_DIRECTORY).context("making the directory of network locks")?;
     let file = std::fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(false)
-        .open(PathBuf::from(LOCKS).join(number.to_string()))
+        .open(PathBuf::from(LOCK_DIRECTORY).join(number.to_string()))
         .context("opening a network lock")?;
     Ok(flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok().then_some(file))
 }

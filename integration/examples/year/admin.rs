@@ -21,7 +21,7 @@ pub(crate) const WORKER_ROLES: &str = "heart,router";
 /// Machines that join in the course of a year.
 const SPARE_MACHINES: u8 = 3;
 /// Each machine's disk, with more than the 256 MiB free that a pacemaker should have.
-const MEBIBYTES: u64 = 512;
+const DISK_MEBIBYTES: u64 = 512;
 /// The application that users ask for.
 pub(crate) const APPLICATION: &str = "web";
 /// The number of its instances: more than there are machines, so that each machine has some.
@@ -45,7 +45,7 @@ impl Admin {
     /// Makes a cluster and deploys the application.
     pub(crate) async fn with_new_cluster() -> Result<Self> {
         let started = Instant::now();
-        let cluster = NamespaceCluster::start_realistic(&ROLES, SPARE_MACHINES, MEBIBYTES).await?;
+        let cluster = NamespaceCluster::start_realistic(&ROLES, SPARE_MACHINES, DISK_MEBIBYTES).await?;
         let mut application = TestApp::server(APPLICATION, "body")?;
         application.set("/instances/0/quantity", INSTANCES.into())?;
         cluster.deploy(&application).await?;

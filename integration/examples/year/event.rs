@@ -1,4 +1,4 @@
-//! What happens in a year, in this order.
+//! The events of the simulated year, in order.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -120,7 +120,7 @@ impl Event {
         }
     }
 
-    /// What happens, for the table.
+    /// The description of the event in the table.
     pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Join => "a machine joins",

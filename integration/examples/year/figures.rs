@@ -10,13 +10,13 @@ use crate::event::Event;
 /// The measurements of one event.
 #[derive(Debug)]
 pub(crate) struct EventStats {
-    /// What the load balancer saw.
+    /// The requests that the load balancer saw.
     pub(crate) requests: Requests,
     /// The longest that a change took from its first attempt until it was accepted.
     pub(crate) change: Duration,
     /// The longest time for which `pm cluster status` reported a problem after all faults were repaired.
     pub(crate) recovery_time: Duration,
-    /// What went wrong, if the event failed.
+    /// The error, if the event failed.
     pub(crate) failure: Option<String>,
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn slow_application(admin: &mut Admin) -> Result<()> {
 pub(crate) async fn crowding(admin: &mut Admin) -> Result<()> {
     let last = admin.busy_machine().await?;
     let others: Vec<u8> = admin.cluster.machines().filter(|machine| *machine != last).collect();
-    empty(admin, &others).await?;
+    drain_and_undrain(admin, &others).await?;
 
     admin.cluster.runs_on(APPLICATION, INSTANCES.min(others.len() + 1)).await?;
 
@@ -37,14 +37,14 @@ pub(crate) async fn crowding(admin: &mut Admin) -> Result<()> {
 
 /// A machine is empty after maintenance, and gets its share back.
 pub(crate) async fn rebalance(admin: &mut Admin) -> Result<()> {
-    empty(admin, &[admin.busy_machine().await?]).await?;
+    drain_and_undrain(admin, &[admin.busy_machine().await?]).await?;
     admin.pm(&["cluster", "rebalance"]).await?;
     let machines = admin.cluster.machines().count();
     admin.cluster.runs_on(APPLICATION, INSTANCES.min(machines)).await
 }
 
 /// Drains these machines, and then takes them back into service.
-async fn empty(admin: &Admin, machines: &[u8]) -> Result<()> {
+async fn drain_and_undrain(admin: &Admin, machines: &[u8]) -> Result<()> {
     for verb in ["drain", "undrain"] {
         for machine in machines {
             let node = admin.cluster.node(*machine)?.to_string();

@@ -48,7 +48,7 @@ pub(crate) async fn heart_power_cut(admin: &mut Admin) -> Result<()> {
     power_cut(admin, machine).await
 }
 
-/// What ran on the machine runs elsewhere until its power is back.
+/// Cuts a machine's power. Its instances run elsewhere until the power is back.
 async fn power_cut(admin: &mut Admin, machine: u8) -> Result<()> {
     // A machine without power sends nothing. Unplug it first, or its killed processes would close their connections.
     admin.cluster.network.unplug(machine)?;

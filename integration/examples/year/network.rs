@@ -8,7 +8,7 @@ use crate::admin::{Admin, FAULT_DURATION};
 /// Added to the last number of a machine's address when it moves.
 const ADDRESS_OFFSET: u8 = 100;
 /// The machine that the cluster was made on.
-const FIRST: u8 = 1;
+const FIRST_MACHINE: u8 = 1;
 
 /// A machine is cut off from the other machines and from users.
 pub(crate) async fn pull_cable(admin: &mut Admin) -> Result<()> {
@@ -40,7 +40,7 @@ pub(crate) async fn new_addresses(admin: &mut Admin) -> Result<()> {
     // The first machine has a configured address, so it would not detect a new address.
     let follower = admin
         .cluster
-        .pacemakers_except(&[leader, FIRST])
+        .pacemakers_except(&[leader, FIRST_MACHINE])
         .first()
         .copied()
         .context("a pacemaker follows that was told no address")?;
@@ -67,22 +67,23 @@ pub(crate) async fn firewall(admin: &mut Admin) -> Result<()> {
     admin.wait_unchanged(&placements).await
 }
 
-/// The first machine leads, and gets a new address. It was given its old one, so it needs a restart with the new one.
+/// The first machine leads, and gets a new address. Its old address was configured explicitly, so the agent needs a
+/// restart with the new address.
 pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
     // A leader that stops hands over, but not to a particular machine.
     for _ in 0..10 {
         let leader = admin.cluster.leader().await?;
-        if leader != FIRST {
+        if leader != FIRST_MACHINE {
             admin.restart_agent(leader).await?;
             admin.wait_healthy().await?;
         }
     }
 
-    admin.cluster.network.readdress(FIRST, FIRST + ADDRESS_OFFSET)?;
+    admin.cluster.network.readdress(FIRST_MACHINE, FIRST_MACHINE + ADDRESS_OFFSET)?;
     admin.configure_balancer();
-    check_handover(admin, FIRST).await?;
-    admin.cluster.update_advertise(FIRST)?;
-    admin.restart_agent(FIRST).await?;
+    check_handover(admin, FIRST_MACHINE).await?;
+    admin.cluster.update_advertise(FIRST_MACHINE)?;
+    admin.restart_agent(FIRST_MACHINE).await?;
     admin.wait_healthy().await
 }
 

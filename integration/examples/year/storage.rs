@@ -45,7 +45,7 @@ async fn fill_disk(admin: &mut Admin, machine: u8) -> Result<()> {
     outcome
 }
 
-/// What developers do on any day.
+/// Runs the commands that developers use every day.
 async fn daily_work(admin: &Admin) -> Result<()> {
     admin.release().await.context("releasing a new version")?;
 

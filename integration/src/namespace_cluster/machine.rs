@@ -17,7 +17,7 @@ use crate::receiver::shared_directory;
 use crate::preloaded::{Fault, FaultLibrary};
 
 /// Restarts the agent as `packaging/paasmaker.service` does. When stopped, it stops only the agent.
-const SERVICE: &str = r#"trap 'kill "$agent" 2>/dev/null; wait "$agent"; exit' TERM
+const SERVICE_SCRIPT: &str = r#"trap 'kill "$agent" 2>/dev/null; wait "$agent"; exit' TERM
 ulimit -n "$(ulimit -Hn)"
 while :; do
     "$@" & agent=$!
@@ -37,7 +37,7 @@ pub(super) struct Machine {
     /// True if the machine is told its address.
     has_fixed_address: bool,
     agent: Option<Child>,
-    boots: u32,
+    boot_count: u32,
     /// A disk for the pacemaker's directory or for all data, if the test needs one.
     disk: Option<Disk>,
     /// The library that fakes faults, if the test needs one.
@@ -97,7 +97,7 @@ impl Machine {
             roles: roles.to_owned(),
             has_fixed_address: true,
             agent: None,
-            boots: 0,
+            boot_count: 0,
             disk: None,
             preloaded: None,
             program: None,
@@ -126,7 +126,7 @@ impl Machine {
 
     /// Writes a new, unique boot ID.
     fn write_boot_id(&self) -> Result<()> {
-        let text = format!("{:08x}-{:04x}-4000-8000-{:012x}\n", self.boots, self.number, std::process::id());
+        let text = format!("{:08x}-{:04x}-4000-8000-{:012x}\n", self.boot_count, self.number, std::process::id());
         std::fs::write(self.boot_id(), text).context("writing a boot id")
     }
 
@@ -152,7 +152,7 @@ impl Machine {
         let mut command = match &self.program {
             Some(program) => {
                 let mut service = self.command(network, Path::new("bash"));
-                service.args(["-c", SERVICE]).arg(program).arg(program);
+                service.args(["-c", SERVICE_SCRIPT]).arg(program).arg(program);
                 service
             }
             None => self.command(network, &pm_program()?),
@@ -301,7 +301,7 @@ impl Machine {
 
     /// The next start is a new boot.
     pub(super) fn boot(&mut self) -> Result<()> {
-        self.boots += 1;
+        self.boot_count += 1;
         self.write_boot_id()
     }
 }

@@ -15,7 +15,7 @@ use crate::network::seen_by;
 /// The file system's own metadata is before this offset, and can always be written.
 const GOOD_BYTES: u64 = 2 << 20;
 /// The size of the image: room for some packages.
-const BYTES: u64 = 64 << 20;
+const IMAGE_BYTES: u64 = 64 << 20;
 
 /// The length of the name of a directory with complete packages.
 const SHARD_LENGTH: usize = 2;
@@ -38,7 +38,7 @@ impl NamespaceCluster {
         let directory = self.data(machine).join("pacemaker/packages");
         let image = self.directory().join(format!("packages-{machine}.disk"));
         let file = std::fs::File::create_new(&image).context("making a disk")?;
-        file.set_len(BYTES).context("making a disk")?;
+        file.set_len(IMAGE_BYTES).context("making a disk")?;
 
         // Without a journal, which would be beyond the device's end.
         let layout = ["-q", "-F", "-b", "4096", "-O", "^has_journal", "-d"];
@@ -66,7 +66,7 @@ impl PackagesDisk {
     /// # Errors
     /// If a tool fails.
     pub fn repair(&self) -> Result<()> {
-        self.resize(BYTES)
+        self.resize(IMAGE_BYTES)
     }
 
     fn resize(&self, bytes: u64) -> Result<()> {

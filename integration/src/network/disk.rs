@@ -15,12 +15,12 @@ use super::tools::run;
 use crate::waiting::eventually;
 
 /// The file that fills a disk.
-const BALLAST: &str = "ballast";
+const BALLAST_FILE: &str = "ballast";
 /// Shuts the file system down immediately: `EXT4_IOC_SHUTDOWN` without flushing the log.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 /// Freezes the disk until the input is closed, so that it thaws if the test dies.
-const STALL: &str = r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
+const STALL_SCRIPT: &str = r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
 /// Freezes the disk repeatedly for half a second, with short breaks. It also ends when the input is closed.
 const SLOW_DOWN: &str = r#"echo crawls
 while read -r -t 0.02; [ $? -gt 128 ]; do
@@ -84,7 +84,7 @@ impl Disk {
     /// # Errors
     /// If the tool fails.
     pub fn stall(&self, process: u32) -> Result<Stall> {
-        Stall::spawn(STALL, &self.seen_by(process))
+        Stall::spawn(STALL_SCRIPT, &self.seen_by(process))
     }
 
     /// Delays each write or flush by half a second until the result is dropped.
@@ -101,7 +101,7 @@ impl Disk {
     /// If there is no such disk.
     pub fn fill(&self, process: u32, free_mebibytes: u64) -> Result<()> {
         let directory = self.seen_by(process);
-        let mut file = File::create(directory.join(BALLAST)).context("filling a disk")?;
+        let mut file = File::create(directory.join(BALLAST_FILE)).context("filling a disk")?;
         for size in [1 << 20, 4096, 512] {
             let block = vec![0xAA; size];
             while free_space(&directory)? > free_mebibytes << 20 && file.write_all(&block).is_ok() {}
@@ -115,14 +115,14 @@ impl Disk {
     /// If a tool fails.
     pub fn empty(&self, process: Option<u32>) -> Result<()> {
         if let Some(process) = process {
-            let ballast = self.seen_by(process).join(BALLAST);
+            let ballast = self.seen_by(process).join(BALLAST_FILE);
             return std::fs::remove_file(ballast).context("emptying a disk");
         }
 
         let image = self.image.to_str().context("the disk's name is UTF-8")?;
         // Replay the journal first.
         run("e2fsck", &["-p", image])?;
-        run("debugfs", &["-w", "-R", &format!("rm {BALLAST}"), image])
+        run("debugfs", &["-w", "-R", &format!("rm {BALLAST_FILE}"), image])
     }
 
     /// Waits until no machine has mounted the disk.

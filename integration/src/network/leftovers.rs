@@ -10,7 +10,7 @@ use super::{NAMESPACES, PREFIX, lock, processes};
 
 /// Removes all networks whose numbers are free.
 pub(super) fn remove() -> Result<()> {
-    let numbers: BTreeSet<u8> = namespaces()?.iter().filter_map(|name| number_of(name)).collect();
+    let numbers: BTreeSet<u8> = list_namespaces()?.iter().filter_map(|name| number_of(name)).collect();
     for number in numbers {
         if let Some(_lock) = lock(number)? {
             remove_number(number)?;
@@ -21,7 +21,7 @@ pub(super) fn remove() -> Result<()> {
 
 /// Removes the network with a number that the caller has reserved, and all processes in it.
 pub(super) fn remove_number(number: u8) -> Result<()> {
-    let names: Vec<String> = namespaces()?.into_iter().filter(|name| number_of(name) == Some(number)).collect();
+    let names: Vec<String> = list_namespaces()?.into_iter().filter(|name| number_of(name) == Some(number)).collect();
     processes::end_all(&names)?;
 
     // Deleting the switch's namespace deletes the cables too, but only after a delay.
@@ -34,7 +34,7 @@ pub(super) fn remove_number(number: u8) -> Result<()> {
     ip_batch(None, &lines)
 }
 
-fn namespaces() -> Result<Vec<String>> {
+fn list_namespaces() -> Result<Vec<String>> {
     let entries = match std::fs::read_dir(NAMESPACES) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),

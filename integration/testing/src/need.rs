@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use crate::skip::Need;
 
-const INSTALL: &str = "scripts/install-test-tools";
+const INSTALL_SCRIPT: &str = "scripts/install-test-tools";
 
 /// Declares programs, each with its Debian package.
 macro_rules! programs {
@@ -71,7 +71,7 @@ pub const ROOT: Need = new("root", "run the tests as root, in a container with `
 pub const APPARMOR: Need = Need {
     is_optional: true,
     ..new("AppArmor", "boot with `security=apparmor`; `--all` also runs this test in user-mode Linux", || {
-        existing("/sys/kernel/security/apparmor")
+        existing_path("/sys/kernel/security/apparmor")
     })
 };
 /// A memory controller below which a test can put a whole cluster. In version 2, instances are outside of it.
@@ -79,11 +79,11 @@ pub const APPARMOR: Need = Need {
 pub const MEMORY_CGROUP_V1: Need = Need {
     is_optional: true,
     ..new("cgroups of version 1", "boot with `systemd.unified_cgroup_hierarchy=0`", || {
-        existing("/sys/fs/cgroup/memory/memory.limit_in_bytes")
+        existing_path("/sys/fs/cgroup/memory/memory.limit_in_bytes")
     })
 };
 /// The device that turns files into disks.
-pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || existing("/dev/loop-control"));
+pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || existing_path("/dev/loop-control"));
 /// The directory with the programs of the system's newest PostgreSQL.
 pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
     entries("/usr/lib/postgresql")
@@ -93,14 +93,14 @@ pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
 });
 /// The installation to which tests upgrade the system's PostgreSQL.
 pub const POSTGRES_17: Need =
-    new("PostgreSQL 17 and an older one", INSTALL, || existing("/opt/paasmaker-tests/postgresql-17"));
+    new("PostgreSQL 17 and an older one", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/postgresql-17"));
 /// The builder of Dockerfiles, as a node fetches it.
-pub const BUILDKIT: Need = new("BuildKit", INSTALL, || cached("buildkit"));
+pub const BUILDKIT: Need = new("BuildKit", INSTALL_SCRIPT, || find_in_cache("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.
-pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || cached("mongodb-registry"));
+pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL_SCRIPT, || find_in_cache("mongodb-registry"));
 /// The storage of a registry with a stand-in for `redmine:6.1`.
 pub const REDMINE_IMAGE: Need =
-    new("an image of Redmine", "scripts/install-test-tools --soak", || cached("redmine-registry"));
+    new("an image of Redmine", "scripts/install-test-tools --soak", || find_in_cache("redmine-registry"));
 /// The program, whose name has its version.
 pub const PHP_FPM: Need = new("php-fpm", "apt-get install php-fpm", || {
     entries("/usr/sbin").find(|path| path.to_string_lossy().contains("/php-fpm"))
@@ -116,34 +116,34 @@ pub const PYMONGO: Need =
     new("PyMongo", "apt-get install python3-pymongo", || succeeds("/usr/bin/python3", &["-c", "import pymongo"]));
 /// The system's time zones.
 pub const TIME_ZONES: Need =
-    new("time zones", "apt-get install tzdata", || existing("/usr/share/zoneinfo/Europe/Berlin"));
+    new("time zones", "apt-get install tzdata", || existing_path("/usr/share/zoneinfo/Europe/Berlin"));
 /// The root file system of an empty server.
-pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || cached("server-bookworm"));
+pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL_SCRIPT, || find_in_cache("server-bookworm"));
 /// The root file system of an empty server with Debian 13.
 pub const DEBIAN_13_SERVER: Need =
-    new("an empty server with Debian 13", "scripts/install-test-tools --soak", || cached("server-trixie"));
+    new("an empty server with Debian 13", "scripts/install-test-tools --soak", || find_in_cache("server-trixie"));
 /// The root file system and the kernel of a virtual machine with Debian 13.
 pub const VIRTUAL_SERVER: Need =
-    new("a virtual server with Debian 13", "scripts/install-test-tools --soak", || cached("virtual-trixie"));
+    new("a virtual server with Debian 13", "scripts/install-test-tools --soak", || find_in_cache("virtual-trixie"));
 /// The programs of a server with buckets, accounts and DNS zones.
-pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
+pub const MOTO: Need = new("moto", INSTALL_SCRIPT, || find_in_cache("moto/bin"));
 /// A Python with the official client of the Model Context Protocol.
-pub const MCP_CLIENT: Need = new("mcp", INSTALL, || cached("mcp/bin/python"));
+pub const MCP_CLIENT: Need = new("mcp", INSTALL_SCRIPT, || find_in_cache("mcp/bin/python"));
 /// A forge.
-pub const GITEA: Need = new("Gitea", INSTALL, || cached("gitea/bin/gitea"));
+pub const GITEA: Need = new("Gitea", INSTALL_SCRIPT, || find_in_cache("gitea/bin/gitea"));
 /// The installer of toolchains: its wheels in `wheels`, and its module in `lib`.
-pub const RATTLER: Need = new("py-rattler", INSTALL, || cached("rattler"));
+pub const RATTLER: Need = new("py-rattler", INSTALL_SCRIPT, || find_in_cache("rattler"));
 /// The program that writes a client from the API's document.
 pub const CLIENT_GENERATOR: Need =
-    new("openapi-python-client", INSTALL, || cached("openapi-python-client/bin/openapi-python-client"));
+    new("openapi-python-client", INSTALL_SCRIPT, || find_in_cache("openapi-python-client/bin/openapi-python-client"));
 /// The directory with the packages of an identity provider.
-pub const OIDC_PROVIDER: Need = new("oidc-provider", INSTALL, || cached("oidc-provider"));
+pub const OIDC_PROVIDER: Need = new("oidc-provider", INSTALL_SCRIPT, || find_in_cache("oidc-provider"));
 /// The directory with the packages that drive a browser.
-pub const PLAYWRIGHT: Need = new("Playwright", INSTALL, || cached("playwright"));
+pub const PLAYWRIGHT: Need = new("Playwright", INSTALL_SCRIPT, || find_in_cache("playwright"));
 /// The directory with the programs of released versions, which are too large for the repository.
 pub const RELEASED_PROGRAMS: Need =
     new("the released programs", "set PM_TEST_RELEASED_PROGRAMS (docs/development/testing.md)", || {
-        existing(env::var_os("PM_TEST_RELEASED_PROGRAMS")?)
+        existing_path(env::var_os("PM_TEST_RELEASED_PROGRAMS")?)
     });
 
 /// Sandboxes, as a running heart reports them.
@@ -178,7 +178,7 @@ const fn observed(name: &'static str, remedy: &'static str) -> Need {
 /// Finds a program of the system. Sandboxes would not see one in a home directory.
 fn program(name: &str) -> Option<PathBuf> {
     let directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-    directories.iter().find_map(|directory| existing(Path::new(directory).join(name)))
+    directories.iter().find_map(|directory| existing_path(Path::new(directory).join(name)))
 }
 
 fn succeeds(program: &str, arguments: &[&str]) -> Option<PathBuf> {
@@ -186,11 +186,11 @@ fn succeeds(program: &str, arguments: &[&str]) -> Option<PathBuf> {
     output.status.success().then(|| program.into())
 }
 
-fn cached(path: &str) -> Option<PathBuf> {
-    existing(env::home_dir()?.join(".cache/paasmaker").join(path))
+fn find_in_cache(path: &str) -> Option<PathBuf> {
+    existing_path(env::home_dir()?.join(".cache/paasmaker").join(path))
 }
 
-fn existing(path: impl Into<PathBuf>) -> Option<PathBuf> {
+fn existing_path(path: impl Into<PathBuf>) -> Option<PathBuf> {
     Some(path.into()).filter(|path| path.exists())
 }
 

@@ -7,9 +7,9 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{self, UnixDatagram};
 
 /// Ports in one range: more than the instances of any test.
-const WIDTH: u16 = 64;
+const PORTS_PER_RANGE: u16 = 64;
 /// The first ports of ranges. They avoid the default range of a real `pm dev`, and Linux's ephemeral range.
-const FIRST_PORTS: [Range<u16>; 2] = [10_000..20_000 - WIDTH, 24_000..32_768 - WIDTH];
+const FIRST_PORTS: [Range<u16>; 2] = [10_000..20_000 - PORTS_PER_RANGE, 24_000..32_768 - PORTS_PER_RANGE];
 
 /// A loopback address that belongs to this test until it ends, also while its server is not running.
 ///
@@ -34,7 +34,7 @@ impl PortRange {
     /// # Errors
     /// If all ranges are in use.
     pub fn take() -> io::Result<Self> {
-        let mut first_ports: Vec<u16> = FIRST_PORTS.into_iter().flat_map(|ports| ports.step_by(WIDTH.into())).collect();
+        let mut first_ports: Vec<u16> = FIRST_PORTS.into_iter().flat_map(|ports| ports.step_by(PORTS_PER_RANGE.into())).collect();
         // Start at a range that depends on the process, so that ports are not reused immediately.
         let start = std::process::id() as usize % first_ports.len();
         first_ports.rotate_left(start);
@@ -47,7 +47,7 @@ impl PortRange {
 
     fn starting_at(first: u16) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("paasmaker-test-ports-{first}")).ok()?;
-        let range = Self { ports: first..=first + WIDTH - 1, _lock: UnixDatagram::bind_addr(&name).ok()? };
+        let range = Self { ports: first..=first + PORTS_PER_RANGE - 1, _lock: UnixDatagram::bind_addr(&name).ok()? };
         range.ports().all(host::port::is_free).then_some(range)
     }
 

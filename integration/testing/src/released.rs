@@ -11,7 +11,7 @@ use crate::need;
 /// A released version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Released {
-    /// Its protocol version, which also names its folder.
+    /// The protocol version of the release, which is also the name of its folder.
     pub protocol: u32,
 }
 

@@ -11,7 +11,7 @@ pub struct Need {
     pub(crate) remedy: &'static str,
     /// Finds its file or directory.
     pub(crate) find: fn() -> Option<PathBuf>,
-    /// True if no installation can provide it, so that CI may skip its tests too.
+    /// True if the need cannot be met by installing something, so CI may skip its tests too.
     pub(crate) is_optional: bool,
 }
 
@@ -55,11 +55,11 @@ mod tests {
     use super::*;
 
     /// Makes the test's process skip, with a need that is `optional` or not.
-    const CHILD: &str = "PM_TEST_NEED";
+    const CHILD_NEED_VARIABLE: &str = "PM_TEST_NEED";
 
     #[test]
     fn a_skip_is_reported_and_fails_where_it_is_forbidden_or_would_not_be_counted() {
-        if let Ok(kind) = env::var(CHILD) {
+        if let Ok(kind) = env::var(CHILD_NEED_VARIABLE) {
             require(&[Need { name: "tea", remedy: "boil water", find: || None, is_optional: kind == "optional" }]);
             panic!("the test continued");
         }
@@ -70,7 +70,7 @@ mod tests {
             ("optional", &[], false),
         ] {
             let mut child = Command::new(env::current_exe().unwrap());
-            child.args(["a_skip_is_reported", "--nocapture"]).env_clear().env(CHILD, kind);
+            child.args(["a_skip_is_reported", "--nocapture"]).env_clear().env(CHILD_NEED_VARIABLE, kind);
 
             let output = child.envs(variables.iter().map(|name| (name, "1"))).output().unwrap();
 

@@ -15,7 +15,7 @@ const SCREEN_LINES: usize = 40;
 /// Connections that each send one request after the other meanwhile.
 const CONNECTIONS: usize = 2;
 
-/// Serves on a port, or does what its first argument says before it would.
+/// A server whose first argument selects a fault.
 const PROGRAM: &str = r#"
 import http.server, os, signal, sys, threading, time
 fault, port = sys.argv[1], int(sys.argv[2])
@@ -79,7 +79,7 @@ const FAULTS: [(&str, &[&str]); 17] = [
 /// Behaviors that look like faults, but must not fail a deployment.
 const ODDITIES: [&str; 3] = ["redirects", "slow", "chatty"];
 
-fn version(fault: &str) -> Result<TestApp> {
+fn app_with_fault(fault: &str) -> Result<TestApp> {
     let command = match fault {
         "no-program" => "no-such-program %(port)d".to_owned(),
         fault => format!("python3 -u program.py {fault} %(port)d"),
@@ -110,13 +110,13 @@ fn version(fault: &str) -> Result<TestApp> {
 #[tokio::test]
 async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Result<()> {
     let dev = DevProcess::start().await?;
-    deploy(&dev, &version("good")?).await?;
+    deploy(&dev, &app_with_fault("good")?).await?;
     let load = dev.load(&DevProcess::host("victim"), CONNECTIONS)?;
     let mut problems = Vec::new();
 
     for (fault, causes) in FAULTS {
         let started = Instant::now();
-        let output = dev.pm(&["deploy", version(fault)?.argument()?]).await?;
+        let output = dev.pm(&["deploy", app_with_fault(fault)?.argument()?]).await?;
         let screen = &output.stderr;
         let is_reported = causes.iter().all(|cause| screen.contains(cause));
         let is_short = screen.lines().count() <= SCREEN_LINES && screen.len() < 10_000;
@@ -129,7 +129,7 @@ async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Resu
     ensure!(problems.is_empty(), "{}", problems.join("\n\n"));
 
     for oddity in ODDITIES {
-        deploy(&dev, &version(oddity)?).await?;
+        deploy(&dev, &app_with_fault(oddity)?).await?;
         assert_eq!(body(&dev, "victim").await?, oddity);
     }
 
@@ -142,13 +142,13 @@ async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Resu
 #[tokio::test]
 async fn automatic_rollback_of_a_protected_application_needs_no_approval() -> Result<()> {
     let dev = DevProcess::start().await?;
-    deploy(&dev, &version("good")?).await?;
+    deploy(&dev, &app_with_fault("good")?).await?;
     protect(&dev, "victim").await?;
     crash_is_rolled_back(dev).await
 }
 
 async fn crash_is_rolled_back(dev: DevProcess) -> Result<()> {
-    deploy(&dev, &version("dies-later")?).await?;
+    deploy(&dev, &app_with_fault("dies-later")?).await?;
 
     let is_back = || async {
         let view = dev.application("victim").await.ok()?;
@@ -175,7 +175,7 @@ mod gate {
     #[tokio::test]
     async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
         let dev = DevProcess::start().await?;
-        deploy(&dev, &version("good")?).await?;
+        deploy(&dev, &app_with_fault("good")?).await?;
         crash_is_rolled_back(dev).await
     }
 }

@@ -37,7 +37,7 @@ fn client(root: &str, address: SocketAddr) -> Result<Client> {
 }
 
 /// When the certificate for this name expires, if the cluster has one.
-async fn expiry(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
+async fn certificate_expiry(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
     let view: CertificatesView = cluster.pm(&["cert", "list", "--format", "json"]).await?.success()?.json()?;
     let certificate = view.certificates.into_iter().find(|certificate| certificate.names.contains(name));
     Ok(certificate.map(|certificate| certificate.until))
@@ -130,7 +130,7 @@ mod gate {
             cluster.pm(&["domain", "add", "hello", domain]).await?.success()?;
         }
         for name in [SHOP, ANY] {
-            let is_issued = || async { expiry(&cluster, name).await.ok().flatten() };
+            let is_issued = || async { certificate_expiry(&cluster, name).await.ok().flatten() };
             eventually("a domain has a certificate", is_issued).await?;
         }
 
@@ -141,10 +141,10 @@ mod gate {
         ensure!(page.status() == 200, "{page:?}");
         browser::opens(&authority.root().await?, url(SHOP)?, "Hello.").await?;
 
-        let first_expiry = expiry(&cluster, SHOP).await?.context("it has one")?;
+        let first_expiry = certificate_expiry(&cluster, SHOP).await?.context("it has one")?;
         let load = Visitors::start(client, url(SHOP)?);
         let is_renewed = || async {
-            let current_expiry = expiry(&cluster, SHOP).await.ok()??;
+            let current_expiry = certificate_expiry(&cluster, SHOP).await.ok()??;
             (current_expiry > first_expiry).then_some(())
         };
         eventually("the certificate is renewed", is_renewed).await?;

@@ -66,7 +66,7 @@ impl Admin {
         for machine in [2, 3] {
             let token = self.json(&["cluster", "token", "--roles", ALL]).await?;
             self.join(machine, text(&token["join_command"])?)?;
-            // One after the other, so that each machine's node has its number.
+            // Join the machines one at a time, so that each node gets the number of its machine.
             self.wait_for_nodes(machine.into()).await?;
         }
 
@@ -227,7 +227,7 @@ impl Admin {
     }
 
     /// Runs a join command that must fail, and returns the agent's output.
-    async fn refused(&self, machine: u16, join_command: &str) -> Result<String> {
+    async fn join_expecting_refusal(&self, machine: u16, join_command: &str) -> Result<String> {
         let settings = self.settings(machine);
         let arguments: Vec<&str> =
             join_command.split_whitespace().skip(2).chain(settings.iter().map(String::as_str)).collect();
@@ -250,7 +250,7 @@ impl Admin {
     }
 
     /// Removes a node that has died, as soon as each of its roles is known to be silent.
-    async fn forget(&self, node: u16) -> Result<()> {
+    async fn remove_dead_node(&self, node: u16) -> Result<()> {
         eventually(&format!("node {node} can be removed"), || async {
             self.pm(&["node", "remove", &node.to_string()]).await.ok()?.success().ok()
         })
@@ -315,7 +315,7 @@ async fn machines_join_with_one_command_each() -> Result<()> {
 
     admin.join(2, &first_command)?;
     admin.wait_for_nodes(2).await?;
-    let output = admin.refused(3, &first_command).await?;
+    let output = admin.join_expecting_refusal(3, &first_command).await?;
     assert!(output.contains("could not join the cluster"), "{output}");
     assert!(output.contains("pm cluster token"), "{output}");
     let secret = text(&created["token"])?.rsplit('/').next().unwrap_or_default();
@@ -400,7 +400,7 @@ async fn an_agent_that_cannot_start_says_what_to_do() -> Result<()> {
 
     let token = text(&created["token"])?;
     let truncated = format!("pm agent --join {}", &token[..token.len() - 40]);
-    let output = admin.refused(2, &truncated).await?;
+    let output = admin.join_expecting_refusal(2, &truncated).await?;
     assert!(output.contains("copy the whole token"), "{output}");
     Ok(())
 }
@@ -537,7 +537,7 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     assert!(problems.contains("even number"), "{status}");
 
     admin.wait_for_nodes(2).await?;
-    admin.forget(3).await?;
+    admin.remove_dead_node(3).await?;
     let nodes = admin.json(&["node", "list"]).await?;
     assert_eq!(nodes.as_array().map(Vec::len), Some(2), "{nodes}");
 

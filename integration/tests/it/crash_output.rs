@@ -22,7 +22,7 @@ fn all_contain(outputs: &[(String, String)], part: &str) {
 }
 
 /// The arguments of a command that a message has in backquotes, such as `pm logs APP --instance 3`.
-fn command<'a>(text: &'a str, prefix: &str) -> Result<Vec<&'a str>> {
+fn quoted_command<'a>(text: &'a str, prefix: &str) -> Result<Vec<&'a str>> {
     let command = text
         .split('`')
         .skip(1)
@@ -48,7 +48,7 @@ async fn failed_deployment_can_be_inspected_afterwards() -> Result<()> {
 
     // The output is checked now, and again when only the log is left of the instance.
     for _ in 0..2 {
-        let full_log = dev.pm(&command(&output, "pm logs")?).await?.success()?;
+        let full_log = dev.pm(&quoted_command(&output, "pm logs")?).await?.success()?;
         assert!(full_log.stdout.contains(&stack), "{}", full_log.stdout);
         let outputs = diagnostics(&dev, "stillborn").await?;
         all_contain(&outputs, "exited with code 1 after ");

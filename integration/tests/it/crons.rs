@@ -25,17 +25,17 @@ async fn start_before(slot: Slot) -> Result<DevProcess> {
 }
 
 /// Runs a command and reads its JSON.
-async fn json<T: serde::de::DeserializeOwned>(dev: &DevProcess, arguments: &[&str]) -> Result<T> {
+async fn pm_json<T: serde::de::DeserializeOwned>(dev: &DevProcess, arguments: &[&str]) -> Result<T> {
     let arguments = [arguments, &["--format", "json"]].concat();
     dev.pm(&arguments).await?.success()?.json()
 }
 
 async fn history(dev: &DevProcess, cron: &str) -> Result<Vec<CronRunView>> {
-    json(dev, &["cron", "history", APP, cron, "-n", "50"]).await
+    pm_json(dev, &["cron", "history", APP, cron, "-n", "50"]).await
 }
 
 async fn list(dev: &DevProcess) -> Result<Vec<CronView>> {
-    json(dev, &["cron", "list", APP]).await
+    pm_json(dev, &["cron", "list", APP]).await
 }
 
 async fn cron_run(dev: &DevProcess, cron: &str) -> Result<PmOutput> {

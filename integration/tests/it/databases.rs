@@ -1,4 +1,4 @@
-//! Databases of applications, on servers that an administrator offers and on those of the cluster.
+//! Databases of applications, on servers that an administrator offers and on managed servers.
 
 mod aborts;
 mod accidents;

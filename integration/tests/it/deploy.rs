@@ -17,7 +17,7 @@ async fn package_lost_by_the_cluster_is_uploaded_again() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
     deploy(&dev, &application).await?;
-    let stored = packages(&dev)?;
+    let stored = package_files(&dev)?;
     assert!(!stored.is_empty());
     for package in &stored {
         fs::remove_file(package)?;
@@ -25,12 +25,12 @@ async fn package_lost_by_the_cluster_is_uploaded_again() -> Result<()> {
 
     deploy(&dev, &application).await?;
 
-    assert_eq!(packages(&dev)?, stored);
+    assert_eq!(package_files(&dev)?, stored);
     Ok(())
 }
 
 /// The files of the packages that the pacemaker has.
-fn packages(dev: &DevProcess) -> Result<BTreeSet<PathBuf>> {
+fn package_files(dev: &DevProcess) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for directory in fs::read_dir(dev.data().join("pacemaker/packages"))? {
         for file in fs::read_dir(directory?.path())? {

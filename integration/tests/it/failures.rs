@@ -69,7 +69,7 @@ fn instance_directories(dev: &DevProcess) -> usize {
     std::fs::read_dir(dev.data().join("heart/instances")).map(Iterator::count).unwrap_or_default()
 }
 
-fn shows(output: &PmOutput, parts: &[&str]) {
+fn assert_shows(output: &PmOutput, parts: &[&str]) {
     for part in parts {
         assert!(output.stderr.contains(part), "{part:?} is missing in:\n{}", output.stderr);
     }
@@ -82,7 +82,7 @@ async fn a_broken_manifest_is_not_sent() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["manifest.yml:", "quantiti", "quantity"]);
+    assert_shows(&output, &["manifest.yml:", "quantiti", "quantity"]);
     assert_eq!(fixture.dev.application("victim").await?.versions.len(), 1);
     fixture.ends_as_before().await
 }
@@ -94,7 +94,7 @@ async fn a_runtime_that_no_node_offers_is_refused() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["paasmaker.runtime.shell", "9", "1"]);
+    assert_shows(&output, &["paasmaker.runtime.shell", "9", "1"]);
     fixture.ends_as_before().await
 }
 
@@ -105,7 +105,7 @@ async fn a_failing_prepare_command_shows_its_output() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["Building the release FAILED", "prepare_failed", "before", "/nowhere/at/all", "pm why job:"]);
+    assert_shows(&output, &["Building the release FAILED", "prepare_failed", "before", "/nowhere/at/all", "pm why job:"]);
     assert!(!output.stderr.contains("| after"), "{}", output.stderr);
     assert_eq!(output.stderr.matches("| before").count(), 1, "{}", output.stderr);
     fixture.ends_as_before().await
@@ -118,7 +118,7 @@ async fn a_failing_startup_command_shows_its_output() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["startup", "7", "warming up"]);
+    assert_shows(&output, &["startup", "7", "warming up"]);
     fixture.ends_as_before().await
 }
 
@@ -129,7 +129,7 @@ async fn a_program_that_does_not_exist_is_named() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["no-such-program"]);
+    assert_shows(&output, &["no-such-program"]);
     fixture.ends_as_before().await
 }
 
@@ -143,7 +143,7 @@ async fn process_that_never_listens_fails_the_deployment() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["listen", "dreaming"]);
+    assert_shows(&output, &["listen", "dreaming"]);
     fixture.ends_as_before().await
 }
 
@@ -156,7 +156,7 @@ async fn release_listening_on_the_wrong_address_does_not_replace_a_working_one()
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["[::1]:", "127.0.0.1:", "`--bind 0.0.0.0`"]);
+    assert_shows(&output, &["[::1]:", "127.0.0.1:", "`--bind 0.0.0.0`"]);
     fixture.ends_as_before().await
 }
 
@@ -169,7 +169,7 @@ async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["/up", "503"]);
+    assert_shows(&output, &["/up", "503"]);
     fixture.ends_as_before().await
 }
 
@@ -188,7 +188,7 @@ async fn node_without_a_free_port_reports_the_reason() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    shows(&output, &["port"]);
+    assert_shows(&output, &["port"]);
     drop(blockers);
     fixture.ends_as_before().await
 }
@@ -226,7 +226,7 @@ async fn an_aborted_deployment_is_undone() -> Result<()> {
     fixture.dev.pm(&["job", "abort", &job]).await?.success()?;
 
     let followed = fixture.dev.pm(&["job", "follow", &job]).await?.failure()?;
-    shows(&followed, &["aborted"]);
+    assert_shows(&followed, &["aborted"]);
     fixture.ends_as_before().await
 }
 
@@ -241,7 +241,7 @@ mod gate {
 
         let output = fixture.deploy_failing().await?;
 
-        shows(&output, &["no database", "exit"]);
+        assert_shows(&output, &["no database", "exit"]);
         fixture.ends_as_before().await
     }
 }

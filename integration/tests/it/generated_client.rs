@@ -22,7 +22,7 @@ async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
         .arg(&package)
         // The generator formats its output with a program from its own environment.
         .env("PATH", generator.with_file_name(""));
-    let text = output(generate).await?;
+    let text = run_for_output(generate).await?;
     // The generator leaves out what it does not understand, and still succeeds.
     ensure!(!text.contains("WARNING"), "{text}");
 
@@ -37,13 +37,13 @@ async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
         .arg(dev.router()?.to_string())
         .arg(sources.join("../manifests/hello"))
         .env("PYTHONPATH", dev.directory().join("generated"));
-    output(deploy).await?;
+    run_for_output(deploy).await?;
     dev.mark_passed();
     Ok(())
 }
 
 /// Runs a program, which must succeed, and returns all its output.
-async fn output(mut command: Command) -> Result<String> {
+async fn run_for_output(mut command: Command) -> Result<String> {
     let running = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(default_timeout(), running)
         .await

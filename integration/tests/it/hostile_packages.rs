@@ -70,7 +70,7 @@ impl Fixture {
         deploy(&dev, &application).await?;
         let outside = tempfile::tempdir()?;
         fs::write(outside.path().join("canary"), "untouched")?;
-        Ok(Self { trees: names(&dev.data().join("heart/packages"))?, dev, application, outside })
+        Ok(Self { trees: file_names(&dev.data().join("heart/packages"))?, dev, application, outside })
     }
 
     /// Uploads an archive as `pm deploy` does, deploys it, and returns the job once it has ended.
@@ -123,14 +123,14 @@ impl Fixture {
     /// Release 1 serves, nothing outside was touched, and no tree or instance is left.
     async fn assert_unchanged(&self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
-        let outside = names(self.outside.path())?;
+        let outside = file_names(self.outside.path())?;
         assert_eq!(outside, BTreeSet::from(["canary".to_owned()]));
         let canary = fs::read_to_string(self.outside.path().join("canary"))?;
         assert_eq!(canary, "untouched");
 
         eventually("nothing of the refused version is left", || async {
             let packages = self.dev.data().join("heart/packages");
-            let is_clean = names(&packages).ok()? == self.trees && names(&packages.join("partial")).ok()?.is_empty();
+            let is_clean = file_names(&packages).ok()? == self.trees && file_names(&packages.join("partial")).ok()?.is_empty();
             let view = self.dev.application("victim").await.ok()?;
             let instances: usize = view
                 .versions
@@ -216,7 +216,7 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
     anyhow::ensure!(packed.success(), "tar failed");
 
     let package = fixture.upload(&archive).await?;
-    let stored = stored(&fixture.dev, &package.digest);
+    let stored = stored_package_path(&fixture.dev, &package.digest);
     let mut bytes = fs::read(&stored)?;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -240,13 +240,13 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
     Ok(())
 }
 
-fn stored(dev: &DevProcess, digest: &Digest) -> PathBuf {
+fn stored_package_path(dev: &DevProcess, digest: &Digest) -> PathBuf {
     let (shard, _) = digest.as_str().split_at(2);
     let packages = dev.data().join("pacemaker/packages");
     packages.join(shard).join(digest.as_str())
 }
 
-fn names(directory: &Path) -> Result<BTreeSet<String>> {
+fn file_names(directory: &Path) -> Result<BTreeSet<String>> {
     fs::read_dir(directory)
         .with_context(|| format!("reading {}", directory.display()))?
         .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))

@@ -18,7 +18,7 @@ async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
 }
 
 /// Checks whether the instance of `shop` can reach a port of the machine, and make all system calls.
-async fn abilities(dev: &DevProcess, port: u16) -> Result<String> {
+async fn probe_abilities(dev: &DevProcess, port: u16) -> Result<String> {
     let script = format!(
         "busybox wget -qO /dev/null http://127.0.0.1:{port}/ && printf 'network '; \
          grep -q '^Seccomp_filters:.[2-9]' /proc/self/status || printf calls"
@@ -40,7 +40,7 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
     let port = dev.instances("wiki").await?[0].port.context("a port")?;
     let becomes = async |expected: &str| {
         eventually(&format!("shop has `{expected}`"), || async {
-            (abilities(&dev, port).await.ok()? == expected).then_some(())
+            (probe_abilities(&dev, port).await.ok()? == expected).then_some(())
         })
         .await
     };
@@ -54,7 +54,7 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
         [("exempt shop --system-calls", "calls"), ("exempt shop --network", "network "), ("include shop", "")]
     {
         pm(&dev, &format!("cluster isolate {change}")).await?;
-        assert_eq!(abilities(&dev, port).await?, expected, "{change}");
+        assert_eq!(probe_abilities(&dev, port).await?, expected, "{change}");
     }
 
     dev.kill().await?;
@@ -169,7 +169,7 @@ mod gate {
         assert!(access.success()?.stdout.contains("can connect past them"));
         let wiki_port =
             async || dev.instances("wiki").await?.iter().rev().find_map(|instance| instance.port).context("a port");
-        assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
+        assert_eq!(probe_abilities(&dev, wiki_port().await?).await?, "network calls");
         let load = dev.load(&DevProcess::host("shop"), 4)?;
 
         let unconfirmed = dev.pm(&["cluster", "isolate"]).await?.failure()?.stderr;
@@ -177,7 +177,7 @@ mod gate {
 
         assert!(unconfirmed.contains("restarts default/wiki, default/shop"), "{unconfirmed}");
         assert!(isolated.contains("Applications are isolated") && !isolated.contains("problem"), "{isolated}");
-        assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
+        assert_eq!(probe_abilities(&dev, wiki_port().await?).await?, "");
         assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
 
         pm(&dev, "release promote wiki 1 --yes").await?;
@@ -185,7 +185,7 @@ mod gate {
         dev.pm(&is_filtered).await?.success()?;
 
         pm(&dev, "cluster isolate --off --yes").await?;
-        assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
+        assert_eq!(probe_abilities(&dev, wiki_port().await?).await?, "network calls");
         load.wait_for(20).await?;
         load.stop().await.all_answered()?;
         dev.mark_passed();

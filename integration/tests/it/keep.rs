@@ -27,7 +27,7 @@ class Notes(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("0.0.0.0", int(os.environ["PORT"])), Notes).serve_forever()
 "#;
 
-fn notes() -> Result<TestApp> {
+fn notes_app() -> Result<TestApp> {
     let application = TestApp::command("notes", "python3 notes.py")?;
     application.file("notes.py", NOTES)?;
     application.file("notes.txt", "")?;
@@ -43,7 +43,7 @@ async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
 #[tokio::test]
 async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut application = notes()?;
+    let mut application = notes_app()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
 
@@ -63,7 +63,7 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
     assert_eq!(counts(&dev, "/").await?, "2 0 0");
 
     // A path is dropped by mistake and kept again. Neither the stored file nor the newer one is lost.
-    let plain = notes()?;
+    let plain = notes_app()?;
     let dropped = dev.pm(&["deploy", plain.argument()?]).await?.success()?;
     assert!(dropped.stderr.contains("no longer keeps `db.sqlite3`"), "{}", dropped.stderr);
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
@@ -78,7 +78,7 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 #[tokio::test]
 async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let application = notes()?;
+    let application = notes_app()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     counts(&dev, "/add").await?;
     dev.pm(&["restart", "notes"]).await?.success()?;
@@ -106,7 +106,7 @@ async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<(
 #[tokio::test]
 async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let application = notes()?;
+    let application = notes_app()?;
     let pm = async |words: &str| {
         let words: Vec<&str> = words.split(' ').collect();
         dev.pm(&words).await?.success()
@@ -147,7 +147,7 @@ mod gate {
     #[tokio::test]
     async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
         let dev = DevProcess::start().await?;
-        let application = notes()?;
+        let application = notes_app()?;
         let pm = async |words: &str| {
             let words: Vec<&str> = words.split(' ').collect();
             dev.pm(&words).await?.success()

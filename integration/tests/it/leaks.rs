@@ -18,8 +18,8 @@ fn count(pid: u32, what: &str) -> usize {
 
 /// The resources that the `pm dev` process holds.
 struct Counts {
-    descriptors: usize,
-    threads: usize,
+    descriptor_count: usize,
+    thread_count: usize,
 }
 
 async fn settled_counts(dev: &DevProcess) -> Result<Counts> {
@@ -30,7 +30,7 @@ async fn settled_counts(dev: &DevProcess) -> Result<Counts> {
     .await?;
 
     let pid = dev.pid()?;
-    Ok(Counts { descriptors: count(pid, "fd"), threads: count(pid, "task") })
+    Ok(Counts { descriptor_count: count(pid, "fd"), thread_count: count(pid, "task") })
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn deployments_leave_nothing_open() -> Result<()> {
     for _ in 0..WARM_UP {
         deploy(&dev, &application).await?;
     }
-    let Counts { descriptors, threads } = settled_counts(&dev).await?;
+    let Counts { descriptor_count, thread_count } = settled_counts(&dev).await?;
 
     for _ in 0..ROUNDS {
         deploy(&dev, &application).await?;
@@ -49,10 +49,10 @@ async fn deployments_leave_nothing_open() -> Result<()> {
 
     let after = eventually("descriptors and threads are as few as before", || async {
         let after = settled_counts(&dev).await.ok()?;
-        (after.descriptors <= descriptors + SLACK && after.threads <= threads + SLACK).then_some(after)
+        (after.descriptor_count <= descriptor_count + SLACK && after.thread_count <= thread_count + SLACK).then_some(after)
     })
     .await?;
-    println!("descriptors {descriptors} -> {}, threads {threads} -> {}", after.descriptors, after.threads);
+    println!("descriptors {descriptor_count} -> {}, threads {thread_count} -> {}", after.descriptor_count, after.thread_count);
     dev.mark_passed();
     Ok(())
 }

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 const APPLICATION: &str = "shopfront";
 
 /// Reads a file of this repository: one that we ship for Prometheus, or a page of the manual.
-fn shipped(path: &str) -> Result<String> {
+fn read_repository_file(path: &str) -> Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
 }
@@ -85,7 +85,7 @@ impl Prometheus {
     }
 
     /// Waits until `count` series match an expression, and returns them.
-    async fn shows(&self, count: usize, expression: &str) -> Result<Vec<Value>> {
+    async fn wait_for_series(&self, count: usize, expression: &str) -> Result<Vec<Value>> {
         eventually(&format!("{count} series of {expression}"), || async {
             let series = self.query(expression).await?;
             (series.len() == count).then_some(series)
@@ -97,7 +97,7 @@ impl Prometheus {
 /// The example scrape configuration, with this cluster's addresses and shorter intervals. A copy of its job, called
 /// `names`, uses the administrator's token.
 fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String> {
-    let mut alerts = shipped("packaging/prometheus/alerts.yml")?;
+    let mut alerts = read_repository_file("packaging/prometheus/alerts.yml")?;
     for timeout in ["1m", "2m", "5m", "10m", "15m"] {
         alerts = alerts.replace(&format!("for: {timeout}\n"), "for: 1s\n");
     }
@@ -111,7 +111,7 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
     let secret = login["clusters"][url]["token"].as_str().context("the admin has a token")?;
     fs::write(&token, secret).context("writing the token")?;
 
-    let mut text = shipped("packaging/prometheus/scrape.yml")?;
+    let mut text = read_repository_file("packaging/prometheus/scrape.yml")?;
     let mut set = |example: &str, real: &str| {
         ensure!(text.contains(example), "the example has no {example}");
         text = text.replace(example, real);
@@ -141,7 +141,7 @@ async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
         "pm_pacemaker_instances_running",
     ] {
         let count = format!("count by (job, application, workspace) ({series})");
-        for sample in prometheus.shows(2, &count).await? {
+        for sample in prometheus.wait_for_series(2, &count).await? {
             let labels = &sample["metric"];
             let is_named = labels["job"] == "names";
             ensure!(labels["application"].is_string() == is_named, "{sample}");
@@ -160,13 +160,13 @@ mod gate {
 
     #[test]
     fn every_alert_links_to_a_section_of_the_manual() -> Result<()> {
-        let alerts = shipped("packaging/prometheus/alerts.yml")?;
+        let alerts = read_repository_file("packaging/prometheus/alerts.yml")?;
         let links = values(&alerts, "manual");
 
         ensure!(links.len() == values(&alerts, "alert").len(), "{links:?}");
         for link in links {
             let (page, anchor) = link.split_once('#').context("a section")?;
-            let page = shipped(page)?;
+            let page = read_repository_file(page)?;
             let anchors: Vec<String> = page
                 .lines()
                 .filter_map(|line| line.strip_prefix("## "))
@@ -188,25 +188,25 @@ mod gate {
 
         let prometheus = Prometheus::start(&cluster)?;
 
-        prometheus.shows(4, "up == 1").await?;
-        let alerts = shipped("packaging/prometheus/alerts.yml")?;
+        prometheus.wait_for_series(4, "up == 1").await?;
+        let alerts = read_repository_file("packaging/prometheus/alerts.yml")?;
         let selectors = selectors(&alerts);
         ensure!(selectors.len() >= values(&alerts, "alert").len(), "{selectors:?}");
         for selector in selectors {
             prometheus
-                .shows(2, &format!("count by (job) ({selector})"))
+                .wait_for_series(2, &format!("count by (job) ({selector})"))
                 .await
                 .context("an alert looks at what is not there")?;
         }
 
         let buckets = "group by (__name__) ({__name__=~\"pm_.+_bucket\"})";
         let infinite_buckets = buckets.replace("})", ",le=\"+Inf\"})");
-        prometheus.shows(0, &format!("{buckets} unless {infinite_buckets}")).await?;
+        prometheus.wait_for_series(0, &format!("{buckets} unless {infinite_buckets}")).await?;
 
         let durations = "sum by (job, le) (rate(pm_router_request_duration_seconds_bucket[1m]))";
         // The comparisons also filter out NaN.
         let quantile = format!("histogram_quantile(0.99, {durations}) > 0 < 60");
-        prometheus.shows(2, &quantile).await?;
+        prometheus.wait_for_series(2, &quantile).await?;
 
         only_administrators_read_names(&prometheus).await?;
 
@@ -214,9 +214,9 @@ mod gate {
             load.stop().await.all_answered()?;
         }
         let firing = "ALERTS{alertname=~\"PaasmakerNode(Silent|Down)\",alertstate=\"firing\",job=\"paasmaker\"}";
-        prometheus.shows(0, firing).await?;
+        prometheus.wait_for_series(0, firing).await?;
         cluster.kill_agent(2)?;
-        prometheus.shows(2, firing).await?;
+        prometheus.wait_for_series(2, firing).await?;
         cluster.mark_passed();
         Ok(())
     }

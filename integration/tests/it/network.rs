@@ -33,7 +33,7 @@ impl TestNetwork {
             net.run(machine, &format!("python3 -m http.server {PORT}"))?;
         }
         for machine in 1..=machines {
-            eventually("the machine serves", || async { net.answers(machine).await.then_some(()) }).await?;
+            eventually("the machine serves", || async { net.is_reachable(machine).await.then_some(()) }).await?;
         }
 
         Ok(net)
@@ -58,7 +58,7 @@ impl TestNetwork {
     }
 
     /// Whether the test reaches a machine.
-    async fn answers(&self, machine: u8) -> bool {
+    async fn is_reachable(&self, machine: u8) -> bool {
         let request = async {
             let address = (self.network.address(machine), PORT).into();
             Connection::open(address).await?.get("here", "/boot_id").await
@@ -117,13 +117,13 @@ async fn network_faults_cut_only_the_intended_links() -> Result<()> {
     for fault in [Network::isolate, Network::drop_inbound, Network::mute] {
         fault(&net.network, 1)?;
         ensure!(net.reachable_pairs().await? == ["2>3", "3>2"]);
-        ensure!(net.answers(1).await, "the test is cut off too");
+        ensure!(net.is_reachable(1).await, "the test is cut off too");
         net.network.heal()?;
     }
 
     net.network.unplug(1)?;
-    ensure!(!net.answers(1).await && !net.reaches(2, 1).await?);
-    ensure!(net.answers(2).await);
+    ensure!(!net.is_reachable(1).await && !net.reaches(2, 1).await?);
+    ensure!(net.is_reachable(2).await);
     net.network.plug(1)?;
 
     eventually("all is as before", || async { (net.reachable_pairs().await.ok()? == all_pairs).then_some(()) }).await
@@ -165,7 +165,7 @@ async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<
     net.network.cut_power(&[1])?;
 
     ensure!(net.network.processes(1)?.is_empty());
-    ensure!(!net.answers(1).await && net.answers(2).await);
+    ensure!(!net.is_reachable(1).await && net.is_reachable(2).await);
     Ok(())
 }
 

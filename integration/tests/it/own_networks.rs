@@ -31,7 +31,7 @@ async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
 }
 
 /// Runs a script with `pm run` or `pm exec`, as the type `web`.
-async fn script(dev: &DevProcess, verb: &str, application: &str, script: &str) -> Result<String> {
+async fn run_script(dev: &DevProcess, verb: &str, application: &str, script: &str) -> Result<String> {
     let script = format!("get() {{ timeout ${{2:-30}} busybox wget -qO- http://$1/ || printf none; }}; {script}");
     Ok(dev.pm(&[verb, application, "--type", "web", "--", "sh", "-c", &script]).await?.success()?.stdout)
 }
@@ -52,16 +52,16 @@ async fn types_and_commands_reach_all_ports_and_wake_a_sleeping_type() -> Result
     deploy(&dev, shop.set("/application/release", release)?).await?;
 
     for verb in ["exec", "run"] {
-        let pages = script(&dev, verb, "shop", "get api:8080; get worker.shop.internal:7000; get web:8081").await?;
+        let pages = run_script(&dev, verb, "shop", "get api:8080; get worker.shop.internal:7000; get web:8081").await?;
         assert_eq!(pages, "shopshopshop", "{verb}");
     }
-    assert_eq!(script(&dev, "exec", "shop", "get worker:7001 1").await?, "none");
+    assert_eq!(run_script(&dev, "exec", "shop", "get worker:7001 1").await?, "none");
 
     eventually("`api` sleeps", || async {
         dev.pm(&["exec", "shop", "--type", "api", "--", "true"]).await.ok()?.failure().ok()
     })
     .await?;
-    assert_eq!(script(&dev, "exec", "shop", "get api:9001").await?, "shop");
+    assert_eq!(run_script(&dev, "exec", "shop", "get api:9001").await?, "shop");
     dev.mark_passed();
     Ok(())
 }
@@ -75,7 +75,7 @@ async fn another_application_gets_in_only_while_the_manifest_allows_it() -> Resu
         deploy(&dev, &application(name, &web)?).await?;
     }
     let page = async |caller| {
-        script(&dev, "exec", caller, "grep -q billing /etc/hosts && get web.billing.internal:8081 || printf unknown")
+        run_script(&dev, "exec", caller, "grep -q billing /etc/hosts && get web.billing.internal:8081 || printf unknown")
             .await
     };
 
@@ -126,7 +126,7 @@ async fn requests_and_queries_pass_no_relay_and_the_rest_of_the_machine_stays_cl
     deploy(&dev, shop.set("/services", json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]))?).await?;
 
     // A relay would connect from the loopback interface.
-    let client = script(&dev, "exec", "shop", "psql \"$DATABASE_URL\" -Atc 'SELECT inet_client_addr()'").await?;
+    let client = run_script(&dev, "exec", "shop", "psql \"$DATABASE_URL\" -Atc 'SELECT inet_client_addr()'").await?;
     assert!(client.starts_with("198.19."), "{client}");
 
     let port = dev.instances("shop").await?.pop().and_then(|instance| instance.port).context("it has a port")?;
@@ -140,7 +140,7 @@ async fn requests_and_queries_pass_no_relay_and_the_rest_of_the_machine_stays_cl
     let attempts = format!(
         "get 198.19.252.0:{port} 1; get db:{port} 1; curl -sm 1 --interface eth0 127.0.0.1:{port} || printf none"
     );
-    assert_eq!(script(&dev, "exec", "shop", &attempts).await?, "nonenonenone");
+    assert_eq!(run_script(&dev, "exec", "shop", &attempts).await?, "nonenonenone");
     dev.mark_passed();
     Ok(())
 }

@@ -23,7 +23,7 @@ fn output_of(command: &mut Command) -> Result<String> {
 }
 
 /// Packages the `pm` under test, without compression: compressing an unoptimized program takes a minute.
-fn package(directory: &Path) -> Result<PathBuf> {
+fn build_package(directory: &Path) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
     let path = output_of(
         Command::new(script).arg(directory).env("PM_PROGRAM", pm_program()?).env("DPKG_DEB_COMPRESSOR_TYPE", "none"),
@@ -41,7 +41,7 @@ async fn installed_package_serves_an_application() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
-    unpack(&package(directory.path())?, &root)?;
+    unpack(&build_package(directory.path())?, &root)?;
 
     let dev = DevProcess::start_with(DevOptions {
         program: Some(root.join("usr/bin/pm")),
@@ -62,7 +62,7 @@ fn package_installs_the_unit_file_config_docs_and_completions() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
     let root = directory.path().join("root");
-    unpack(&package(directory.path())?, &root)?;
+    unpack(&build_package(directory.path())?, &root)?;
     let text = |path: &str| fs::read_to_string(root.join(path)).with_context(|| path.to_owned());
 
     let unit = text("usr/lib/systemd/system/paasmaker.service")?;
@@ -105,7 +105,7 @@ fn package_builds_are_reproducible() -> Result<()> {
     require(&[need::DPKG, need::MAN]);
     let directory = tempfile::tempdir()?;
 
-    let packages = ["a", "b"].map(|name| package(&directory.path().join(name)));
+    let packages = ["a", "b"].map(|name| build_package(&directory.path().join(name)));
 
     let [first, second] = packages;
     let first = fs::read(first?)?;

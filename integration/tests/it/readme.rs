@@ -22,14 +22,14 @@ struct Tour {
 }
 
 fn tour() -> Result<Tour> {
-    let text = page("start/tour.md")?;
+    let text = read_manual_page("start/tour.md")?;
     let (before, rest) = text.split_once(CLUSTER).context("the tour has a cluster")?;
     let (cluster, after) = rest.split_once("\n## ").context("and more after it")?;
     Ok(Tour { cluster_section: cluster.to_owned(), other_sections: format!("{before}\n## {after}") })
 }
 
 /// A page of the manual.
-fn page(name: &str) -> Result<String> {
+fn read_manual_page(name: &str) -> Result<String> {
     let path = root().join("docs").join(name);
     std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
 }
@@ -88,7 +88,7 @@ fn samples_match_the_readme() -> Result<()> {
 
 #[test]
 fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
-    let text = page("applications/crons.md")?;
+    let text = read_manual_page("applications/crons.md")?;
     let (_, rest) = text.split_once("```python\n").context("the page has Python")?;
     let (function, _) = rest.split_once("```").context("and an end of it")?;
     let sample = std::fs::read_to_string(root().join("manifests/crons/app.py"))?;
@@ -127,7 +127,7 @@ instances:
   - name: web
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
 ";
-        let text = page("applications/crons.md")?;
+        let text = read_manual_page("applications/crons.md")?;
         let (_, rest) = text.split_once("```yaml\n    crons:").context("the page has crons")?;
         let (crons, _) = rest.split_once("```").context("and an end of them")?;
         let manifest = format!("{BEFORE}    crons:{crons}");
@@ -141,7 +141,7 @@ instances:
 
     #[test]
     fn manifest_example_is_valid() -> Result<()> {
-        let text = page("reference/manifest.md")?;
+        let text = read_manual_page("reference/manifest.md")?;
         let (_, rest) = text.split_once("```yaml\nmanifest:").context("the page has a manifest")?;
         let (manifest, _) = rest.split_once("```").context("and an end of it")?;
         let checked =
@@ -157,7 +157,7 @@ instances:
             ..integration::DevOptions::default()
         };
         let dev = DevProcess::start_with(options).await?;
-        let text = tour()?.other_sections + &page("applications/crons.md")?;
+        let text = tour()?.other_sections + &read_manual_page("applications/crons.md")?;
         let lines: Vec<String> = shell_lines(&text).into_iter().filter(|line| line.starts_with("pm ")).collect();
         assert!(lines.len() >= 8, "{lines:#?}");
 

@@ -17,7 +17,7 @@ use tokio::process::Command;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a cluster, and deploys an application with this name and the file `greeting`.
-async fn deployed(name: &str) -> Result<DevProcess> {
+async fn start_and_deploy(name: &str) -> Result<DevProcess> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command(name, "python3 -u -m http.server %(port)d")?;
     application.file("greeting", "hello from the package")?;
@@ -40,7 +40,7 @@ fn command(dev: &DevProcess, words: &[&str]) -> Result<Command> {
 /// Restores get their data the same way, and used to start over forever if their client was busy for ten seconds.
 #[tokio::test]
 async fn command_that_is_slow_to_read_still_gets_all_its_input() -> Result<()> {
-    let dev = deployed("slow").await?;
+    let dev = start_and_deploy("slow").await?;
     let input = dev.directory().join("given");
     fs::write(&input, vec![0_u8; 5_000_000])?;
 
@@ -54,7 +54,7 @@ async fn command_that_is_slow_to_read_still_gets_all_its_input() -> Result<()> {
 
 #[tokio::test]
 async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
-    let dev = deployed("pipe").await?;
+    let dev = start_and_deploy("pipe").await?;
     let input_file = dev.directory().join("given");
     let output_file = dev.directory().join("taken");
     let mut file = File::create(&input_file)?;
@@ -85,7 +85,7 @@ async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
 
 #[tokio::test]
 async fn command_gets_a_terminal_if_the_client_has_one() -> Result<()> {
-    let dev = deployed("term").await?;
+    let dev = start_and_deploy("term").await?;
     // Python runs `pm` on a pseudo-terminal, types a name, and presses Ctrl-C.
     let typist = r#"
 import os, pty, sys, fcntl, termios, struct
@@ -132,7 +132,7 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 
 #[tokio::test]
 async fn command_stops_when_its_client_is_killed() -> Result<()> {
-    let dev = deployed("left").await?;
+    let dev = start_and_deploy("left").await?;
     let record = dev.shared().join("record");
     let script =
         format!("trap 'echo ended > {0}; exit' TERM; echo begun > {0}; while :; do sleep 0.05; done", record.display());
@@ -157,7 +157,7 @@ async fn command_stops_when_its_client_is_killed() -> Result<()> {
 }
 
 /// The numbers of the jobs in this state that are one-off commands, as `pm job list` shows them.
-async fn runs(dev: &DevProcess, state: &str) -> Result<Vec<String>> {
+async fn one_off_job_numbers(dev: &DevProcess, state: &str) -> Result<Vec<String>> {
     let list = dev.pm(&["job", "list"]).await?.success()?.stdout;
     let run_number = |line: &str| {
         let mut row = line.split_whitespace();
@@ -170,7 +170,7 @@ async fn runs(dev: &DevProcess, state: &str) -> Result<Vec<String>> {
 
 #[tokio::test]
 async fn detached_command_continues_as_a_job() -> Result<()> {
-    let dev = deployed("night").await?;
+    let dev = start_and_deploy("night").await?;
     let home = dev.directory().join("config");
     let set = ["env", "set", "night", "API_KEY"];
     PmOutput::with_input(&home, &set, "open-sesame-4711").await?.success()?;
@@ -179,14 +179,14 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
     let start_args = ["run", "night", "--detach", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
     let output = dev.pm(&[&start_args[..], &["0"]].concat()).await?.success()?;
     assert!(output.stdout.contains("pm job follow"), "{output:?}");
-    let ended = || async { runs(&dev, "succeeded").await.ok()?.pop() };
+    let ended = || async { one_off_job_numbers(&dev, "succeeded").await.ok()?.pop() };
     let job = eventually("it has succeeded", ended).await?;
     let log = dev.pm(&["job", "follow", &job]).await?.success()?;
     let printed = format!("{}{}", log.stdout, log.stderr);
     assert!(printed.contains("hello from the package|a  b $HOME;|•••|web|"), "{printed}");
 
     dev.pm(&[&start_args[..], &["3"]].concat()).await?.success()?;
-    let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
+    let ended = || async { one_off_job_numbers(&dev, "failed").await.ok()?.pop() };
     let job = eventually("it has failed", ended).await?;
     let printed = dev.pm(&["job", "show", &job]).await?.success()?.stdout;
     assert!(printed.contains("exited with code 3"), "{printed}");
@@ -195,11 +195,11 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
     let endless = ["run", "night", "--detach", "--", "sleep", "1000"];
     dev.pm(&endless).await?.success()?;
     dev.pm(&["restart", "night"]).await?.success()?;
-    let running = runs(&dev, "running").await?;
+    let running = one_off_job_numbers(&dev, "running").await?;
     assert_eq!(running.len(), 1, "{running:?}");
 
     dev.pm(&["job", "abort", &running[0]]).await?.success()?;
-    assert_eq!(runs(&dev, "aborted").await?, running);
+    assert_eq!(one_off_job_numbers(&dev, "aborted").await?, running);
     let command_line = b"sleep\x001000\x00".to_vec();
     let is_gone = || async { (!is_running(&command_line)).then_some(()) };
     eventually("its process is gone", is_gone).await?;
@@ -219,9 +219,9 @@ fn is_running(command: &[u8]) -> bool {
 
 #[tokio::test]
 async fn attached_command_can_be_listed_and_stopped_from_another_client() -> Result<()> {
-    let dev = deployed("watched").await?;
+    let dev = start_and_deploy("watched").await?;
     let run = command(&dev, &["run", "watched", "--", "sleep", "1001"])?.spawn()?;
-    let listed = || async { runs(&dev, "running").await.ok()?.pop() };
+    let listed = || async { one_off_job_numbers(&dev, "running").await.ok()?.pop() };
     let job = eventually("it is listed", listed).await?;
 
     dev.pm(&["job", "abort", &job]).await?.success()?;
@@ -231,7 +231,7 @@ async fn attached_command_can_be_listed_and_stopped_from_another_client() -> Res
 
     let output = dev.pm(&["run", "watched", "--", "sh", "-c", "exit 4"]).await?;
     assert_eq!(output.code, Some(4));
-    let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
+    let ended = || async { one_off_job_numbers(&dev, "failed").await.ok()?.pop() };
     eventually("its end is known", ended).await?;
     dev.mark_passed();
     Ok(())
@@ -261,7 +261,7 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
 
     // The command ends with the instance.
     let run = command(&dev, &["exec", &instance, "--", "sleep", "1002"])?.spawn()?;
-    let listed = || async { runs(&dev, "running").await.ok()?.pop() };
+    let listed = || async { one_off_job_numbers(&dev, "running").await.ok()?.pop() };
     eventually("it is listed", listed).await?;
     dev.pm(&["delete", "room", "--yes"]).await?.success()?;
     let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
@@ -304,7 +304,7 @@ mod gate {
 
     #[tokio::test]
     async fn command_gets_its_files_and_arguments_and_returns_its_exit_code() -> Result<()> {
-        let dev = deployed("desk").await?;
+        let dev = start_and_deploy("desk").await?;
         let home = dev.directory().join("config");
         let set = ["env", "set", "desk", "API_KEY"];
         PmOutput::with_input(&home, &set, "open-sesame-4711").await?.success()?;

@@ -38,7 +38,7 @@ pub(crate) async fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
 }
 
 /// A repository with a commit on `main`.
-async fn repository(dev: &DevProcess) -> Result<std::path::PathBuf> {
+async fn create_repository(dev: &DevProcess) -> Result<std::path::PathBuf> {
     let directory = dev.directory().join("shop");
     fs::create_dir_all(directory.join("site"))?;
     fs::write(directory.join("manifest.yml"), MANIFEST)?;
@@ -56,7 +56,7 @@ pub(crate) async fn commit(directory: &Path, subject: &str) -> Result<()> {
 #[tokio::test]
 async fn git_repository_is_deployed_from_its_url() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let directory = repository(&dev).await?;
+    let directory = create_repository(&dev).await?;
     let address = format!("file://{}", directory.display());
 
     dev.pm(&["deploy", &address]).await?.success()?;
@@ -100,7 +100,7 @@ pub(crate) async fn push(dev: &DevProcess, directory: &Path, arguments: &[&str])
 #[tokio::test]
 async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let directory = repository(&dev).await?;
+    let directory = create_repository(&dev).await?;
     let archive = dev.directory().join("shop-1.0.tar.gz");
     let path = archive.display().to_string();
     git(&directory, &["archive", "--prefix=shop-1.0/", "--output", &path, "HEAD"]).await?;
@@ -115,7 +115,7 @@ async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
 #[tokio::test]
 async fn next_stage_gets_the_identical_package() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let directory = repository(&dev).await?;
+    let directory = create_repository(&dev).await?;
     dev.pm(&["deploy", &directory.display().to_string()]).await?.success()?;
     dev.pm(&["workspace", "create", "live"]).await?.success()?;
     let setting = ["env", "set", "--workspace", "live", "shop", "PLACE=live"];
@@ -180,7 +180,7 @@ required = true
 async fn large_files_of_a_pushed_commit_are_included() -> Result<()> {
     require(&[need::GIT_LFS]);
     let dev = DevProcess::start().await?;
-    let directory = repository(&dev).await?;
+    let directory = create_repository(&dev).await?;
     let settings = dev.directory().join("gitconfig");
     fs::write(&settings, LARGE_FILES)?;
     git(&directory, &["lfs", "install", "--local"]).await?;
@@ -214,7 +214,7 @@ mod gate {
     #[tokio::test]
     async fn push_deploys_and_is_rejected_if_its_build_fails() -> Result<()> {
         let dev = DevProcess::start().await?;
-        let directory = repository(&dev).await?;
+        let directory = create_repository(&dev).await?;
         let program = integration::pm_program()?;
         let mut add = Command::new(program);
         add.args(["git", "remote", "shop"]).current_dir(&directory);

@@ -87,7 +87,7 @@ impl SshCluster {
         Ok(self.try_run(line).await?.success().context(line.to_owned())?.stdout)
     }
 
-    async fn prints(&self, line: &str, part: &str) -> Result<()> {
+    async fn assert_prints(&self, line: &str, part: &str) -> Result<()> {
         let output = self.run(line).await?;
         ensure!(output.contains(part), "{line}: {output}");
         Ok(())
@@ -124,7 +124,7 @@ async fn projects_are_created_and_checked_over_ssh() -> Result<()> {
         "ssh ada app validate <shop/manifest.yml",
         "tar c plain | ssh ada init shop | ssh ada validate",
     ] {
-        cluster.prints(line, "`shop` is valid").await?;
+        cluster.assert_prints(line, "`shop` is valid").await?;
     }
     for (line, reason) in [
         ("ssh ada new a --from $PWD/shop", "not available"),
@@ -169,7 +169,7 @@ async fn invitation_link_signs_the_user_in() -> Result<()> {
                 -d "invitation=${{link#*#}}&password=four+green+words&again=four+green+words""#
         );
 
-        cluster.prints(&accept, name).await?;
+        cluster.assert_prints(&accept, name).await?;
     }
     cluster.dev.mark_passed();
     Ok(())
@@ -189,10 +189,10 @@ async fn ssh_key_grants_only_the_permissions_of_its_user() -> Result<()> {
     cluster
         .run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop")
         .await?;
-    cluster.prints("ssh laura service export shop", "kept").await?;
-    cluster.prints("echo 'table t;' | ssh laura service shell shop", "kept").await?;
+    cluster.assert_prints("ssh laura service export shop", "kept").await?;
+    cluster.assert_prints("echo 'table t;' | ssh laura service shell shop", "kept").await?;
     let query = cluster.query("laura", "shop", "table t");
-    cluster.prints(&query, "kept").await?;
+    cluster.assert_prints(&query, "kept").await?;
 
     ensure!(!cluster.run("ssh laura status; ssh laura service list").await?.contains("payroll"));
     ensure!(!cluster.run("ssh laura user key list").await?.contains("ada"));
@@ -229,7 +229,7 @@ async fn ssh_key_of_an_administrator_cannot_destroy_a_protected_application() ->
     cluster.assert_refused("ssh ada protect --approver ada --data-dir data", "which a session does not have").await?;
     cluster.run("ssh ada protect shop --restore 1 --yes").await?;
 
-    cluster.prints(&query("table t"), "kept").await?;
+    cluster.assert_prints(&query("table t"), "kept").await?;
     cluster.dev.mark_passed();
     Ok(())
 }
@@ -296,8 +296,8 @@ mod gate {
         cluster.run("ssh -tt ada run site -- test -t 0 -a -t 1").await?;
         cluster.run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster").await?;
         cluster.run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2").await?;
-        cluster.prints("ssh ada pm env list site", "COLOR").await?;
-        cluster.prints("ssh ada", "Usage: pm").await?;
+        cluster.assert_prints("ssh ada pm env list site", "COLOR").await?;
+        cluster.assert_prints("ssh ada", "Usage: pm").await?;
         for verb in VERBS {
             cluster.run(&format!("ssh ada {verb}")).await?;
         }

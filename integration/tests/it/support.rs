@@ -1,4 +1,4 @@
-//! What several stories need.
+//! Helpers that several tests share.
 
 use std::collections::BTreeSet;
 use std::path::Path;

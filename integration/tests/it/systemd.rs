@@ -23,7 +23,7 @@ async fn run(command: &mut Command) -> Result<String> {
 }
 
 /// A minimal Debian, which is downloaded once.
-async fn debian() -> Result<PathBuf> {
+async fn fetch_debian() -> Result<PathBuf> {
     let home = std::env::home_dir().context("there is a home directory")?;
     let root = home.join(".cache/paasmaker/debian-root");
     if !root.exists() {
@@ -62,7 +62,7 @@ mod soak {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/systemd");
         let mut install = Command::new("bash");
         install.arg(sources.join("install.sh"));
-        run(install.args([&debian().await?, &pm_program()?, &disk])).await?;
+        run(install.args([&fetch_debian().await?, &pm_program()?, &disk])).await?;
 
         let first = boot(&disk).await?;
         let second = boot(&disk).await?;

@@ -21,7 +21,7 @@ pub enum Error {
     Unreachable {
         /// The last endpoint that was tried.
         endpoint: String,
-        /// What the request was for.
+        /// The action that the request was meant to perform.
         action: &'static str,
         /// The cause.
         source: reqwest::Error,
@@ -29,7 +29,7 @@ pub enum Error {
     /// The pacemaker refused the request.
     #[error("the pacemaker refused to {action}: {}", .problem.message())]
     Refused {
-        /// What the request was for.
+        /// The action that the request was meant to perform.
         action: &'static str,
         /// The pacemaker's answer.
         problem: Box<Problem>,
@@ -37,7 +37,7 @@ pub enum Error {
     /// The answer was invalid or incomplete.
     #[error("could not {action}: the pacemaker's answer is invalid or incomplete")]
     Answer {
-        /// What the request was for.
+        /// The action that the request was meant to perform.
         action: &'static str,
         /// The cause.
         source: reqwest::Error,

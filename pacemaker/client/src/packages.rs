@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     /// More than the network buffers hold.
-    const SIZE: u64 = 64 << 20;
+    const PACKAGE_BYTES: u64 = 64 << 20;
 
     /// A store that accepts the rest of an upload only after progress was reported for its first part.
     async fn store(listener: TcpListener, progressed: Arc<Notify>) {
@@ -251,8 +251,8 @@ mod tests {
     async fn upload_reports_its_progress() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("package");
-        std::fs::File::create(&file).unwrap().set_len(SIZE).unwrap();
-        let package = PackageReference { digest: Digest::of(b""), size: SIZE };
+        std::fs::File::create(&file).unwrap().set_len(PACKAGE_BYTES).unwrap();
+        let package = PackageReference { digest: Digest::of(b""), size: PACKAGE_BYTES };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
 
@@ -261,7 +261,7 @@ mod tests {
         let reported = Mutex::new(Vec::new());
         let progress = |sent| {
             reported.lock().unwrap().push(sent);
-            if (1..SIZE).contains(&sent) {
+            if (1..PACKAGE_BYTES).contains(&sent) {
                 progressed.notify_one();
             }
         };
@@ -274,6 +274,6 @@ mod tests {
         uploaded.expect("the progress is told").unwrap();
         let reported = reported.into_inner().unwrap();
         assert!(reported.is_sorted(), "{reported:?}");
-        assert_eq!(reported.last(), Some(&SIZE));
+        assert_eq!(reported.last(), Some(&PACKAGE_BYTES));
     }
 }

@@ -56,7 +56,7 @@ impl Client {
             let recipe = Recipe::of(&stored_source, &parts_of(File::open(&path)?)?);
             let new_bytes = recipe.sent();
             let is_worth_it = new_bytes <= SENT_MAX_BYTES && new_bytes < recipe.length() / 2;
-            is_worth_it.then(|| body(&recipe, &path)).transpose()
+            is_worth_it.then(|| build_body(&recipe, &path)).transpose()
         });
         let composed = composing
             .await
@@ -76,7 +76,7 @@ impl Client {
 }
 
 /// The list of parts, followed by the new bytes.
-fn body(recipe: &Recipe, package: &Path) -> io::Result<Bytes> {
+fn build_body(recipe: &Recipe, package: &Path) -> io::Result<Bytes> {
     let mut file = File::open(package)?;
     let mut body = serde_json::to_vec(recipe)?;
     body.write_all(b"\n")?;

@@ -136,10 +136,10 @@ impl Transport {
         policy: RetryPolicy,
         build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
     ) -> Result<Response, Error> {
-        self.rounds(action, RequestLine { method: &method, path }, policy, &build).await
+        self.send_in_rounds(action, RequestLine { method: &method, path }, policy, &build).await
     }
 
-    async fn rounds(
+    async fn send_in_rounds(
         &self,
         action: &'static str,
         request_line: RequestLine<'_>,
@@ -150,7 +150,7 @@ impl Transport {
         let mut backoff = ROUND_BACKOFF;
 
         loop {
-            let result = self.round(action, request_line, policy, build).await;
+            let result = self.try_each_endpoint(action, request_line, policy, build).await;
             let is_settling = match &result {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
@@ -168,7 +168,7 @@ impl Transport {
     }
 
     /// Tries each endpoint at most once.
-    async fn round(
+    async fn try_each_endpoint(
         &self,
         action: &'static str,
         RequestLine { method, path }: RequestLine<'_>,

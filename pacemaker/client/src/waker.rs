@@ -18,7 +18,7 @@ use crate::Connections;
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pauses between two attempts while the agent restarts.
-const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 
 /// The time in which a living agent responds to a plain request.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ impl Waker {
     /// Otherwise, the caller should try `address` anyway: an instance stays awake while its agent is dead.
     pub async fn wake(&self, instance: InstanceId, address: SocketAddr, sleep: &Sleep) -> bool {
         let deadline = Instant::now() + RESTART_TIMEOUT;
-        let mut retry = RETRY;
+        let mut retry = RETRY_BACKOFF;
         loop {
             match self.send_wake(instance, sleep).await {
                 Ok(is_awake) => return is_awake,

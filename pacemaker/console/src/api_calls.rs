@@ -232,7 +232,7 @@ impl Visitor {
         Q: Serialize,
         A: DeserializeOwned,
     {
-        let request = self.request(endpoint, &names, query, Body::empty())?;
+        let request = self.build_request(endpoint, &names, query, Body::empty())?;
         let (_, body) = self.fetch(request).await?;
         read::<Json<A>>(&body)
     }
@@ -248,7 +248,7 @@ impl Visitor {
         P: Names,
         A: DeserializeOwned,
     {
-        let request = self.request(endpoint, &names, &query, Body::empty())?;
+        let request = self.build_request(endpoint, &names, &query, Body::empty())?;
         let (_, body) = self.fetch(request).await?;
         if body.is_empty() {
             return Ok(None);
@@ -328,7 +328,7 @@ impl Visitor {
         body: &impl Serialize,
     ) -> PageResult<Request> {
         let body = serde_json::to_vec(body).map_err(|error| internal_error(&error))?;
-        let mut request = self.request(endpoint, names, &NoQuery {}, Body::from(body))?;
+        let mut request = self.build_request(endpoint, names, &NoQuery {}, Body::from(body))?;
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Ok(request)
     }
@@ -339,7 +339,7 @@ impl Visitor {
         P: Names,
         Q: Serialize,
     {
-        let request = self.request(endpoint, &names, query, Body::empty())?;
+        let request = self.build_request(endpoint, &names, query, Body::empty())?;
         self.fetch(request).await.map(drop)
     }
 
@@ -350,12 +350,12 @@ impl Visitor {
         names: &P,
         body: Body,
     ) -> PageResult<Body> {
-        self.open(self.request(endpoint, names, &NoQuery {}, body)?).await
+        self.open(self.build_request(endpoint, names, &NoQuery {}, body)?).await
     }
 
     /// Searches the logs of an application.
     pub(crate) async fn search_logs(&self, id: ApplicationId, search: &LogSearch) -> PageResult<LogEntries> {
-        let body = self.open(self.request(&SEARCH, &id, search, Body::empty())?).await?;
+        let body = self.open(self.build_request(&SEARCH, &id, search, Body::empty())?).await?;
         Ok(log_entries(body.into_data_stream().map_err(std::io::Error::other)))
     }
 
@@ -384,7 +384,7 @@ impl Visitor {
         names: P,
         query: &Q,
     ) -> PageResult<LogPart> {
-        let mut request = self.request(endpoint, &names, query, Body::empty())?;
+        let mut request = self.build_request(endpoint, &names, query, Body::empty())?;
         request.headers_mut().insert(LOG_TIMES, TIMES_MAX.into());
         let (headers, bytes) = self.fetch(request).await?;
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
@@ -396,7 +396,7 @@ impl Visitor {
         })
     }
 
-    fn request<P: Names, Q: Serialize, B, A>(
+    fn build_request<P: Names, Q: Serialize, B, A>(
         &self,
         endpoint: &Endpoint<P, Q, B, A>,
         names: &P,

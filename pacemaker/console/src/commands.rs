@@ -72,7 +72,7 @@ impl Step {
         self
     }
 
-    pub(crate) fn reading(self, input: ByteStream) -> Self {
+    pub(crate) fn with_input(self, input: ByteStream) -> Self {
         Self { input, ..self }
     }
 }

@@ -40,7 +40,8 @@ pub(crate) struct Resume {
 }
 
 impl Resume {
-    /// The position of the last event if the browser reconnects, otherwise that of the page.
+    /// The position to continue from: the last event's position if the browser reconnects, otherwise the page's
+    /// position.
     pub(crate) fn position<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
         headers.get("last-event-id").and_then(|id| id.to_str().ok()).unwrap_or(&self.from)
     }
@@ -204,7 +205,7 @@ async fn send_last_event(sender: &mpsc::Sender<Event>, name: &'static str) {
     sender.send(Event::default().event(name).data("now")).await.unwrap_or_default();
 }
 
-/// Streams the logs of an application from these positions, including those of instances that start later.
+/// Streams the logs of an application from `positions`, including the logs of instances that start later.
 pub(crate) fn application(visitor: Visitor, id: ApplicationId, filter: Filter, positions: Positions) -> Response {
     let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();

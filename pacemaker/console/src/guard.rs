@@ -21,7 +21,7 @@ use crate::{Console, visitor_connection};
 const FETCH_SITE: &str = "sec-fetch-site";
 
 /// Loads resources from the console only, and forbids inline scripts and frames.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
      form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Rejects forms from other sites, and adds the security headers.
@@ -62,7 +62,7 @@ pub(crate) async fn check_request(State(console): State<Arc<Console>>, mut reque
 pub(crate) fn add_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, SECURITY_POLICY),
         (REFERRER_POLICY, "same-origin"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),

@@ -35,17 +35,17 @@ impl Rights {
         workspaces.iter().filter(|workspace| self.in_workspace(role, &workspace.stub)).collect()
     }
 
-    /// True with this role in at least one workspace.
+    /// True if the visitor has at least `role` in any workspace.
     pub(crate) fn in_any_workspace(&self, role: UserRole) -> bool {
         self.0.roles.iter().any(|grant| grant.application.is_none() && grant.role >= role)
     }
 
-    /// True with this role for the whole cluster.
+    /// True if the visitor has at least `role` for the whole cluster.
     pub(crate) fn everywhere(&self, role: UserRole) -> bool {
         self.0.roles.iter().any(|grant| grant.workspace.is_none() && grant.application.is_none() && grant.role >= role)
     }
 
-    /// True with this role in a workspace.
+    /// True if the visitor has at least `role` in `workspace`.
     pub(crate) fn in_workspace(&self, role: UserRole, workspace: &WorkspaceStub) -> bool {
         self.everywhere(role)
             || self.0.roles.iter().any(|grant| {
@@ -53,7 +53,7 @@ impl Rights {
             })
     }
 
-    /// True with this role for an application.
+    /// True if the visitor has at least `role` for the application.
     pub(crate) fn in_application(&self, role: UserRole, view: &ApplicationView) -> bool {
         self.in_workspace(role, &view.workspace)
             || self.0.roles.iter().any(|grant| {

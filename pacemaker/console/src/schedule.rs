@@ -1,6 +1,6 @@
 //! Puts the common schedules of crons into words.
 
-const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+const WEEKDAY_NAMES: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// A schedule such as `Every Monday at 03:30`; none if the expression is too unusual for a short phrase.
 pub(crate) fn describe(expression: &str) -> Option<String> {
@@ -45,8 +45,8 @@ pub(crate) fn describe(expression: &str) -> Option<String> {
 
 fn day_name(field: &str) -> Option<&'static str> {
     match field.parse::<usize>() {
-        Ok(number) => DAYS.get(number % DAYS.len()).copied(),
-        Err(_) => DAYS.into_iter().find(|day| day[..3].eq_ignore_ascii_case(field)),
+        Ok(number) => WEEKDAY_NAMES.get(number % WEEKDAY_NAMES.len()).copied(),
+        Err(_) => WEEKDAY_NAMES.into_iter().find(|day| day[..3].eq_ignore_ascii_case(field)),
     }
 }
 

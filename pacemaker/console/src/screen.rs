@@ -21,7 +21,7 @@ pub(crate) struct Screen {
 
 impl Screen {
     pub(crate) fn new(size: TerminalSize) -> Self {
-        let (rows, columns) = limited(size);
+        let (rows, columns) = clamp_size(size);
         Self { parser: Parser::new(rows, columns, SCROLLBACK_LINES), sent: Vec::new() }
     }
 
@@ -30,7 +30,7 @@ impl Screen {
     }
 
     pub(crate) fn resize(&mut self, size: TerminalSize) {
-        let (rows, columns) = limited(size);
+        let (rows, columns) = clamp_size(size);
         self.parser.set_size(rows, columns);
     }
 
@@ -73,7 +73,7 @@ impl Screen {
     }
 }
 
-fn limited(TerminalSize { rows, columns }: TerminalSize) -> (NonZeroU16, NonZeroU16) {
+fn clamp_size(TerminalSize { rows, columns }: TerminalSize) -> (NonZeroU16, NonZeroU16) {
     let limit = |number: u16| NonZeroU16::new(number.clamp(2, SIZE_MAX)).unwrap_or(NonZeroU16::MIN);
     (limit(rows), limit(columns))
 }

@@ -10,9 +10,9 @@ use http::header::{COOKIE, HeaderMap, HeaderValue, SET_COOKIE};
 use crate::visitor_connection;
 
 /// The cookie with the token of the session.
-const SESSION: &str = "pm_session";
+const SESSION_COOKIE: &str = "pm_session";
 /// The cookie with the state of a login at the provider.
-const LOGIN: &str = "pm_login";
+const LOGIN_COOKIE: &str = "pm_login";
 /// How long a login at the provider may take.
 const LOGIN_SECONDS: u64 = 600;
 /// Longer than any session lasts.
@@ -37,12 +37,12 @@ pub(crate) fn new_secret() -> Result<Secret, getrandom::Error> {
 
 /// The session's token as an `Authorization` header.
 pub(crate) fn token_of(headers: &HeaderMap) -> Option<HeaderValue> {
-    bearer(cookie(headers, SESSION)?)
+    bearer(cookie(headers, SESSION_COOKIE)?)
 }
 
 /// The state of a login that the browser returns from the provider.
 pub(crate) fn login_state(headers: &HeaderMap) -> Option<String> {
-    cookie(headers, LOGIN).map(str::to_owned)
+    cookie(headers, LOGIN_COOKIE).map(str::to_owned)
 }
 
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -79,17 +79,17 @@ pub(crate) fn bearer(token: &str) -> Option<HeaderValue> {
 
 /// Signs in, and redirects to a page.
 pub(crate) fn begin(headers: &HeaderMap, token: &Secret, next: &str) -> Response {
-    with_cookie(headers, SESSION, token.reveal(), MAX_AGE_SECONDS, next)
+    with_cookie(headers, SESSION_COOKIE, token.reveal(), MAX_AGE_SECONDS, next)
 }
 
 /// Signs out, and redirects to a page.
 pub(crate) fn end(headers: &HeaderMap, next: &str) -> Response {
-    with_cookie(headers, SESSION, "", 0, next)
+    with_cookie(headers, SESSION_COOKIE, "", 0, next)
 }
 
 /// Redirects to the provider, and keeps the state of the login in a cookie.
 pub(crate) fn begin_sso(headers: &HeaderMap, login_state: &str, url: &str) -> Response {
-    with_cookie(headers, LOGIN, login_state, LOGIN_SECONDS, url)
+    with_cookie(headers, LOGIN_COOKIE, login_state, LOGIN_SECONDS, url)
 }
 
 fn with_cookie(headers: &HeaderMap, name: &str, value: &str, max_age: u64, next: &str) -> Response {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::api_calls::{LogPart, PageResult, Visitor};
 
 /// The minimum time between two reads that find nothing.
-const DELAY: Duration = Duration::from_secs(1);
+const EMPTY_READ_DELAY: Duration = Duration::from_secs(1);
 /// The number of pieces that a slow reader may fall behind before it has to read the log itself.
 const CHUNKS_KEPT: usize = 64;
 
@@ -146,13 +146,13 @@ impl Tails {
         let (sender, receiver) = broadcast::channel(CHUNKS_KEPT);
         let sender = Arc::new(sender);
         tails.insert(log, Arc::downgrade(&sender));
-        host::spawn(tail(visitor.clone(), log, offset, sender));
+        host::spawn(broadcast_log(visitor.clone(), log, offset, sender));
         receiver
     }
 }
 
 /// Reads a log while it has subscribers.
-async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::Sender<Part>>) {
+async fn broadcast_log(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::Sender<Part>>) {
     let shutdown = visitor.console.shutdown.clone();
     while sender.receiver_count() > 0 {
         let started = Instant::now();
@@ -172,7 +172,7 @@ async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::
         let is_end = chunk.is_end;
         if chunk.bytes.is_empty() && !is_end {
             // A node with too many readers answers immediately.
-            sleep_until(started + DELAY).await;
+            sleep_until(started + EMPTY_READ_DELAY).await;
         } else {
             // This fails only if the last subscriber has left, which ends the loop.
             sender.send(Part { from, chunk }).unwrap_or_default();

@@ -72,17 +72,17 @@ mod tests {
 
     #[test]
     fn wall_clock_catches_up() {
-        const HOUR: u64 = 3_600_000;
+        const HOUR_MILLIS: u64 = 3_600_000;
         let mut clock = Clock::default();
         let start = Instant::now();
         let mut ahead = |hours: u64| {
-            let wall = Timestamp(hours * HOUR);
-            let instant = start + Duration::from_millis(hours * HOUR);
-            clock.read(instant, wall, Timestamp(HOUR)).since(wall)
+            let wall = Timestamp(hours * HOUR_MILLIS);
+            let instant = start + Duration::from_millis(hours * HOUR_MILLIS);
+            clock.read(instant, wall, Timestamp(HOUR_MILLIS)).since(wall)
         };
 
-        assert_eq!(ahead(0), Span(HOUR));
-        assert_eq!(ahead(5), Span(HOUR / 2));
+        assert_eq!(ahead(0), Span(HOUR_MILLIS));
+        assert_eq!(ahead(5), Span(HOUR_MILLIS / 2));
         assert_eq!(ahead(10), Span(0));
         assert_eq!(ahead(11), Span(0));
     }

@@ -81,9 +81,8 @@ impl DiskSpace {
     }
 }
 
-/// True for commands that a full disk must not prevent: those that end or remove something, those with which the
-/// leader carries out earlier decisions, those that notify users, and those that let users save or delete their own
-/// data, protected or not.
+/// True if a full disk must not prevent the command. Essential commands end or remove something, carry out the leader's
+/// earlier decisions, notify users, or let users save or delete their own data, protected or not.
 fn is_essential(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_essential(command),

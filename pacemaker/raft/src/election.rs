@@ -22,11 +22,11 @@ use crate::{Proposer, Status};
 const DETECTION_TIME: Duration = Duration::from_millis(4);
 /// Time between the candidates, which stand in the order of their numbers. On a quick disk, the first one has won
 /// within this time. If two stand at once, both may lose.
-const STAGGER: Duration = Duration::from_millis(30);
+const CANDIDATE_STAGGER: Duration = Duration::from_millis(30);
 /// Time between two attempts of the same candidate.
-const ROUND: Duration = Duration::from_millis(120);
+const ROUND_INTERVAL: Duration = Duration::from_millis(120);
 /// How many attempts to make before leaving the election to Raft's timeouts.
-const ROUNDS: u32 = 3;
+const MAX_ROUNDS: u32 = 3;
 /// A pacemaker that stands last waits this long for the others: time for three of their elections.
 const LAST_CANDIDATE_DELAY: Duration = Duration::from_secs(2);
 /// For this long, a leader that abdicates keeps sending its last entries, which the successor needs.
@@ -135,8 +135,8 @@ impl Proposer {
 
         let is_last = self.defers_candidacy.load(Ordering::Relaxed);
         let rank = voters.iter().filter(|voter| is_last || **voter < local_id).count();
-        let mut next_attempt = started + DETECTION_TIME + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
-        for _ in 0..ROUNDS {
+        let mut next_attempt = started + DETECTION_TIME + CANDIDATE_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
+        for _ in 0..MAX_ROUNDS {
             loop {
                 tokio::select! {
                     biased;
@@ -154,7 +154,7 @@ impl Proposer {
             if self.raft.trigger().elect(true).await.is_err() {
                 return;
             }
-            next_attempt = Instant::now() + ROUND;
+            next_attempt = Instant::now() + ROUND_INTERVAL;
         }
     }
 
@@ -166,7 +166,7 @@ impl Proposer {
 
         let deadline = Instant::now() + duration;
         let mut leader_seen = Instant::now();
-        let mut ticker = tokio::time::interval(ROUND);
+        let mut ticker = tokio::time::interval(ROUND_INTERVAL);
         let term = self.status().term;
         let leads_again = |status: Status| status.is_leader && status.term > term;
         while ticker.tick().await < deadline && !leads_again(self.status()) && !self.is_removed() {

@@ -82,7 +82,7 @@ impl Proposer {
         let seen = seen.normalized();
         // Only the metrics that change all the time show how far a learner has come.
         let has_learners = seen.members.iter().any(|member| !member.is_voter);
-        self.until(|metrics| Group::from_metrics(metrics).normalized() != seen, has_learners).await;
+        self.wait_until(|metrics| Group::from_metrics(metrics).normalized() != seen, has_learners).await;
     }
 
     /// Adds a pacemaker that follows the log without a vote.
@@ -92,18 +92,18 @@ impl Proposer {
 
     /// Gives learners a vote.
     pub async fn promote(&self, learners: BTreeSet<u64>) -> Result<(), ProposeError> {
-        self.change(ChangeMembers::AddVoterIds(learners)).await
+        self.change_members(ChangeMembers::AddVoterIds(learners)).await
     }
 
     /// Completes a change that a former leader left half done.
     pub async fn finish_change(&self) -> Result<(), ProposeError> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
+        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
     /// Records the new addresses of members.
     pub async fn move_members(&self, addresses: BTreeMap<u64, PeerAddress>) -> Result<(), ProposeError> {
         let nodes = addresses.into_iter().map(|(number, address)| (number, MemberNode::from(address)));
-        self.change(ChangeMembers::SetNodes(nodes.collect())).await
+        self.change_members(ChangeMembers::SetNodes(nodes.collect())).await
     }
 
     /// Removes a member, and gives `replacements` a vote in the same change.
@@ -113,13 +113,13 @@ impl Proposer {
             let mut voters = group.voters();
             voters.remove(&number);
             voters.extend(replacements);
-            self.change(ChangeMembers::ReplaceAllVoters(voters)).await
+            self.change_members(ChangeMembers::ReplaceAllVoters(voters)).await
         } else {
-            self.change(ChangeMembers::RemoveNodes(BTreeSet::from([number]))).await
+            self.change_members(ChangeMembers::RemoveNodes(BTreeSet::from([number]))).await
         }
     }
 
-    async fn change(&self, change: ChangeMembers<u64, MemberNode>) -> Result<(), ProposeError> {
+    async fn change_members(&self, change: ChangeMembers<u64, MemberNode>) -> Result<(), ProposeError> {
         change_result(self.raft.change_membership(change, false).await)
     }
 }

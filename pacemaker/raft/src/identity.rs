@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 /// The format of the data directory that this version of `pm` reads and writes.
 const FORMAT_VERSION: u32 = 1;
-const FILE: &str = "identity.json";
+const IDENTITY_FILE: &str = "identity.json";
 
 /// The identity of this pacemaker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     format: u32,
-    /// Its number in the Raft group, which no other pacemaker ever gets.
+    /// The pacemaker's member number in the Raft group. Numbers are never reused.
     pub member: u64,
     /// The key of the node on which it was created.
     pub node_key: String,
@@ -82,7 +82,7 @@ pub enum IdentityError {
 impl Identity {
     /// Reads the identity, or creates one without writing it yet. Blocks.
     pub fn load(directory: &Path, member: u64, node_key: &str, has_log: bool) -> Result<Self, IdentityError> {
-        let path = directory.join(FILE);
+        let path = directory.join(IDENTITY_FILE);
         let text = match fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -127,10 +127,10 @@ impl Identity {
         let write = || -> io::Result<()> {
             let text = serde_json::to_vec_pretty(self)?;
             // Starting must not need free space, because the disk may be full.
-            if fs::read(directory.join(FILE)).is_ok_and(|stored| stored == text) {
+            if fs::read(directory.join(IDENTITY_FILE)).is_ok_and(|stored| stored == text) {
                 return sync_directory(directory);
             }
-            host::write_private(&directory.join(FILE), &text)
+            host::write_private(&directory.join(IDENTITY_FILE), &text)
         };
         write().map_err(|source| IdentityError::Io { path: directory.to_owned(), source })
     }
@@ -173,7 +173,7 @@ mod tests {
     fn directory_of_another_format_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
-        fs::write(path.join(FILE), r#"{"format": 7, "something": "else"}"#).unwrap();
+        fs::write(path.join(IDENTITY_FILE), r#"{"format": 7, "something": "else"}"#).unwrap();
 
         let error = Identity::load(path, 1, "key", true).unwrap_err();
 

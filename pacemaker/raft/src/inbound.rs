@@ -98,7 +98,7 @@ impl Proposer {
     /// Proposes a command that a peer forwarded to this pacemaker.
     pub async fn propose_for_peer(&self, command: Arc<Command>) -> PeerResponse {
         // A command that cannot get a fingerprint is refused when it is applied.
-        let command = self.fingerprinted(Arc::clone(&command)).unwrap_or(command);
+        let command = self.add_fingerprint(Arc::clone(&command)).unwrap_or(command);
         match self.write_locally(&command, None).await {
             Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
             Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),

@@ -63,7 +63,7 @@ const QUEUE_LENGTH: usize = 4096;
 const TAIL_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// The lengths of the journal's segments. The first has room for several thousand entries, the others for as many as
 /// there are between two snapshots.
-const LENGTHS: Lengths = Lengths { first: 1024 * 1024, others: 8 * 1024 * 1024 };
+const SEGMENT_LENGTHS: Lengths = Lengths { first: 1024 * 1024, others: 8 * 1024 * 1024 };
 /// The most bytes of entries to send to a peer at once, unless a single entry is longer. This is far below the limit
 /// for a frame between pacemakers.
 const APPEND_MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -83,7 +83,7 @@ impl LogStore {
     ///
     /// Blocks. The writing thread ends with the last clone.
     pub(crate) fn open(path: &Path, metrics: &LogMetrics) -> Result<Self, OpenError> {
-        Self::open_with(path, LENGTHS, metrics)
+        Self::open_with(path, SEGMENT_LENGTHS, metrics)
     }
 
     /// Like [`Self::open`], with segments of these lengths.

@@ -113,7 +113,7 @@ impl Peer {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self.call(request, option, RPCTypes::Vote).await?;
-        wire::vote_response(answer).map_err(|answer| unexpected(&answer))
+        wire::vote_response(answer).map_err(|answer| unexpected_answer_error(&answer))
     }
 
     async fn send_chunks(
@@ -150,15 +150,15 @@ impl Peer {
             match answer.map_err(to_rpc_error)? {
                 PeerResponse::Done => {}
                 PeerResponse::Snapshot(vote) => return Ok(vote.into()),
-                answer => return Err(unexpected(&answer)),
+                answer => return Err(unexpected_answer_error(&answer)),
             }
         }
-        Err(unexpected(&PeerResponse::Done))
+        Err(unexpected_answer_error(&PeerResponse::Done))
     }
 }
 
 /// The error for an answer that does not fit its request.
-fn unexpected(answer: &PeerResponse) -> RPCError<TypeConfig> {
+fn unexpected_answer_error(answer: &PeerResponse) -> RPCError<TypeConfig> {
     let error = io::Error::other(format!("unexpected answer: {answer:?}"));
     RPCError::Unreachable(Unreachable::new(&error))
 }
@@ -173,7 +173,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<RaftAppendResult, RPCError<TypeConfig>> {
         let append = wire::append(0, &request).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let answer = self.call(&Request::Append(append), &option, RPCTypes::AppendEntries).await?;
-        wire::append_result(answer).map_err(|answer| unexpected(&answer))
+        wire::append_result(answer).map_err(|answer| unexpected_answer_error(&answer))
     }
 
     fn stream_append<'s, S>(
@@ -215,10 +215,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 })
                 .buffered(pipeline_depth)
                 .map(move |answer| {
-                    wire::append_result(answer.map_err(to_rpc_error)?).map_err(|answer| unexpected(&answer))
+                    wire::append_result(answer.map_err(to_rpc_error)?).map_err(|answer| unexpected_answer_error(&answer))
                 });
 
-            // What was sent after an answer other than a success is meaningless.
+            // End the stream after the first unsuccessful answer, because later answers are meaningless.
             let answers = answers.scan(false, |has_ended, answer| {
                 let item = (!*has_ended).then_some(answer);
                 *has_ended = !matches!(item, Some(Ok(Ok(_))));
@@ -269,7 +269,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let request = Request::TransferLeader(wire::transfer(&request));
         match self.call(&request, &option, RPCTypes::TransferLeader).await? {
             PeerResponse::Done => Ok(Ok(())),
-            answer => Err(unexpected(&answer)),
+            answer => Err(unexpected_answer_error(&answer)),
         }
     }
 

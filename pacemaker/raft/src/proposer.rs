@@ -57,7 +57,7 @@ pub enum ProposeError {
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// What Raft reports about the leader.
+/// The term and the leader, as Raft reports them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The current term.
@@ -87,14 +87,14 @@ pub struct Proposer {
     pub(super) defers_candidacy: Arc<AtomicBool>,
 }
 
-/// What happened to a command that was given to this pacemaker's Raft.
+/// The result of giving a command to this pacemaker's Raft.
 #[derive(Debug)]
 pub(super) enum LocalOutcome {
     /// The command has been applied.
     Done {
         /// The index of its log entry.
         index: u64,
-        /// What `apply` returned.
+        /// The result of `apply`.
         outcome: Result<Outcome, Rejection>,
     },
     /// Nothing was done, because another pacemaker leads. Contains that leader, if known.
@@ -341,14 +341,14 @@ impl Proposer {
         self.removed_members.clone()
     }
 
-    /// What Raft reports about the leader now.
+    /// The current term and leader.
     pub fn status(&self) -> Status {
         status_of(&self.raft.metrics().borrow_watched())
     }
 
     /// Resolves when this pacemaker's leadership may have changed. The caller then reads [`Self::status`].
     pub async fn leadership_changed(&self, seen: Status) {
-        self.until(|metrics| status_of(metrics) != seen, false).await;
+        self.wait_until(|metrics| status_of(metrics) != seen, false).await;
     }
 
     /// Resolves when `predicate` returns true. The predicate is called when a vote, the leader or the members have
@@ -356,7 +356,7 @@ impl Proposer {
     ///
     /// Raft publishes its metrics after each of its steps, several times for each log entry. A task that woke for each
     /// of them would slow down writes.
-    pub(super) async fn until(&self, predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool, on_any_change: bool) {
+    pub(super) async fn wait_until(&self, predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool, on_any_change: bool) {
         let mut server = self.leadership.clone();
         let mut metrics = self.raft.metrics();
         loop {

@@ -25,11 +25,11 @@ const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member of the group, and its protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProtocol {
-    /// Its number.
+    /// The member's number.
     pub member: u64,
     /// The last version that it reported; `None` if it was not reached since this pacemaker started.
     pub protocol: Option<ProtocolVersion>,
-    /// True while it is connected, so that it still has that version.
+    /// True while the member is connected, which means that `protocol` is still current.
     pub(crate) is_connected: bool,
 }
 
@@ -88,12 +88,12 @@ impl Proposer {
         if let Some(feature) = command.needs() {
             self.until_active(feature).await?;
         }
-        self.fingerprinted(Arc::new(command))
+        self.add_fingerprint(Arc::new(command))
     }
 
     /// Adds a fingerprint, which tells the command from others with the same key. The proposer does this from the
     /// second protocol version on.
-    pub(super) fn fingerprinted(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
+    pub(super) fn add_fingerprint(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
         let lacks_fingerprint = matches!(&*command, Command::Once(Once { fingerprint: None, .. }));
         if !lacks_fingerprint || !self.replica.read(State::protocol).supports(Feature::Fingerprints) {
             return Ok(command);
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(proposer.propose(once(1)).await.unwrap(), first);
         let rejection = proposer.propose(once(2)).await.unwrap().unwrap_err();
         assert_eq!(rejection.code, RejectionCode::Invalid);
-        let fingerprinted = proposer.fingerprinted(Arc::new(once(3))).unwrap();
+        let fingerprinted = proposer.add_fingerprint(Arc::new(once(3))).unwrap();
         assert!(matches!(&*fingerprinted, Command::Once(Once { fingerprint: Some(_), .. })), "{fingerprinted:?}");
     }
 

@@ -55,7 +55,7 @@ pub struct Survivor {
 /// A pacemaker of the group that is given up as lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostMember {
-    /// Its node's number.
+    /// The number of the pacemaker's node.
     pub node: u64,
     /// `host:port` of its API.
     pub address: String,

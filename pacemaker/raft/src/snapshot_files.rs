@@ -35,11 +35,11 @@ pub(super) const HEADER_BYTES: usize = MAGIC.len() + 1 + 32;
 /// How many snapshots to keep. If the newest turns out to be damaged, the one before it is used.
 const SNAPSHOTS_KEPT: usize = 2;
 /// zstd's fastest regular level, because the machine does other things at the same time.
-const COMPRESSION: i32 = 1;
-const SUFFIX: &str = ".snapshot";
-const TEMPORARY: &str = "writing.tmp";
+const COMPRESSION_LEVEL: i32 = 1;
+const SNAPSHOT_SUFFIX: &str = ".snapshot";
+const TEMPORARY_FILE: &str = "writing.tmp";
 
-/// What a snapshot holds.
+/// The content of a snapshot.
 #[derive(Debug)]
 pub(crate) struct Image {
     /// The last log entry in it, and the members of the group.
@@ -79,7 +79,7 @@ impl Image {
         let membership = &self.meta.last_membership;
 
         let mut bytes = vec![0; HEADER_BYTES];
-        let mut compressor = zstd::Encoder::new(&mut bytes, COMPRESSION)?;
+        let mut compressor = zstd::Encoder::new(&mut bytes, COMPRESSION_LEVEL)?;
         let image = ImageToWrite {
             last: self.meta.last_log_id.map(Into::into),
             members_at: membership.log_id().map(Into::into),
@@ -156,7 +156,7 @@ impl SnapshotFiles {
 
     /// Writes a snapshot that includes `last`, and removes the snapshots that are no longer needed. Blocks.
     pub(crate) fn write(&self, last: Generation, bytes: &[u8]) -> io::Result<()> {
-        let name = format!("{:020}{SUFFIX}", last.0);
+        let name = format!("{:020}{SNAPSHOT_SUFFIX}", last.0);
         self.storage.write(&name, bytes)?;
         for path in self.newest_first()?.into_iter().skip(SNAPSHOTS_KEPT) {
             self.storage.remove(&path)?;
@@ -188,7 +188,7 @@ impl SnapshotFiles {
 
     fn newest_first(&self) -> io::Result<Vec<PathBuf>> {
         let mut paths = self.storage.list()?;
-        paths.retain(|path| path.to_string_lossy().ends_with(SUFFIX));
+        paths.retain(|path| path.to_string_lossy().ends_with(SNAPSHOT_SUFFIX));
         paths.sort_unstable();
         paths.reverse();
         Ok(paths)
@@ -213,7 +213,7 @@ impl SnapshotStorage {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
 
-                let temporary = directory.join(TEMPORARY);
+                let temporary = directory.join(TEMPORARY_FILE);
                 if let Err(error) = write_flushed(&temporary, bytes) {
                     if let Err(error) = fs::remove_file(&temporary) {
                         tracing::debug!(%error, "could not remove an incomplete snapshot");

@@ -141,7 +141,7 @@ impl StateMachine {
             None => {
                 let replica = Arc::clone(&self.replica);
                 let command = Arc::clone(&proposal.command);
-                blocking(move || Ok(replica.apply(&command, now, index))).await?
+                run_blocking(move || Ok(replica.apply(&command, now, index))).await?
             }
         };
         applied.map_err(io::Error::other)
@@ -211,7 +211,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         let replica = Arc::clone(&self.replica);
         // Nothing is applied meanwhile, because openraft waits for this.
-        let state = blocking(move || Ok(replica.copy())).await;
+        let state = run_blocking(move || Ok(replica.copy())).await;
         Builder {
             files: self.files.clone(),
             image: state.map(|state| Image {
@@ -224,14 +224,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: SnapshotBytes) -> io::Result<()> {
         let bytes = snapshot.clone();
-        let image = blocking(move || Image::decode(&bytes)).await?;
+        let image = run_blocking(move || Image::decode(&bytes)).await?;
         let last = generation(image.meta.last_log_id);
         write_when_space_allows(&self.files, last, &snapshot).await?;
 
         let state = self.load_image(image);
         let replica = Arc::clone(&self.replica);
         let index = generation(self.applied);
-        blocking(move || {
+        run_blocking(move || {
             replica.replace(state, index);
             Ok(())
         })
@@ -242,7 +242,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         &mut self,
     ) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>>> {
         let files = self.files.clone();
-        let newest = blocking(move || files.newest()).await?;
+        let newest = run_blocking(move || files.newest()).await?;
         Ok(newest.map(|(snapshot, image)| Snapshot { meta: image.meta, snapshot }))
     }
 }
@@ -261,7 +261,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>> {
         let already_built = io::Error::other("a snapshot builder builds only one snapshot");
         let image = std::mem::replace(&mut self.image, Err(already_built))?;
-        let (meta, snapshot) = blocking(move || Ok((image.meta.clone(), image.encode()?))).await?;
+        let (meta, snapshot) = run_blocking(move || Ok((image.meta.clone(), image.encode()?))).await?;
         let last = generation(meta.last_log_id);
         write_when_space_allows(&self.files, last, &snapshot).await?;
         Ok(Snapshot { meta, snapshot })
@@ -275,7 +275,7 @@ async fn write_when_space_allows(files: &SnapshotFiles, last: Generation, bytes:
     loop {
         let files = files.clone();
         let copy = bytes.clone();
-        match blocking(move || files.write(last, &copy)).await {
+        match run_blocking(move || files.write(last, &copy)).await {
             Err(error) if is_full(&error) => {
                 if !is_waiting {
                     is_waiting = true;
@@ -292,6 +292,6 @@ async fn write_when_space_allows(files: &SnapshotFiles, last: Generation, bytes:
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }

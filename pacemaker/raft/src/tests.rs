@@ -229,13 +229,13 @@ async fn log_spans_many_segments_and_purged_ones_are_deleted() {
 #[tokio::test]
 async fn large_entries_are_sent_a_few_at_a_time_from_memory_and_disk() {
     /// Together, the entries are more than memory keeps, so the first are read from disk.
-    const COUNT: u64 = 25;
-    const LENGTH: usize = 3 << 20;
+    const ENTRY_COUNT: u64 = 25;
+    const ENTRY_BYTES: usize = 3 << 20;
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();
-    for index in 0..COUNT {
+    for index in 0..ENTRY_COUNT {
         let command = Command::CreateWorkspace(CreateWorkspace {
-            name: "a".repeat(LENGTH),
+            name: "a".repeat(ENTRY_BYTES),
             stub: WorkspaceStub::parse("a").unwrap(),
             tags: BTreeMap::new(),
         });
@@ -247,8 +247,8 @@ async fn large_entries_are_sent_a_few_at_a_time_from_memory_and_disk() {
     }
 
     let mut next = 0;
-    while next < COUNT {
-        let entries = log.limited_get_log_entries(next, COUNT).await.unwrap();
+    while next < ENTRY_COUNT {
+        let entries = log.limited_get_log_entries(next, ENTRY_COUNT).await.unwrap();
         assert_eq!(entries.len(), 1, "from {next} on");
         assert_eq!(entries[0].log_id.index(), next);
         next += 1;

@@ -115,7 +115,7 @@ fn read_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Command
     Command::deserialize(deserializer).map(Arc::new)
 }
 
-/// What `apply` returned; `None` for entries without a command.
+/// The result of `apply`; `None` for entries without a command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Reply(pub(crate) Option<Result<Outcome, Rejection>>);
 

@@ -5,7 +5,7 @@ use integration::{DevCluster, Load, TestApp, eventually};
 use serde_json::Value;
 
 /// The leader's node, once three pacemakers vote.
-async fn leader(cluster: &DevCluster) -> Result<u16> {
+async fn wait_for_leader(cluster: &DevCluster) -> Result<u16> {
     let leader = eventually("three pacemakers have a leader", async || {
         let status: Value = cluster.pm(&["cluster", "status", "--format", "json"]).await.ok()?.json().ok()?;
         let voters = status["members"].as_array()?.iter().filter(|member| member["part"] == "voter").count();
@@ -20,12 +20,12 @@ async fn cluster_serves_and_deploys_after_its_leader_is_killed() -> Result<()> {
     let mut site = TestApp::site("hello", "one")?;
     site.set("/instances/0/quantity", 3.into())?;
     cluster.pm(&["deploy", site.argument()?]).await?.success()?;
-    let killed = leader(&cluster).await?;
+    let killed = wait_for_leader(&cluster).await?;
     let load = Load::start(cluster.router(killed % 3 + 1), "web.hello.default.localhost", 2);
     load.wait_for(20).await?;
 
     cluster.kill(&format!("machine-{killed}"))?;
-    eventually("another pacemaker leads", async || (leader(&cluster).await.ok()? != killed).then_some(())).await?;
+    eventually("another pacemaker leads", async || (wait_for_leader(&cluster).await.ok()? != killed).then_some(())).await?;
     site.file("site/index.html", "two")?;
     cluster.pm(&["deploy", site.argument()?]).await?.success()?;
 

@@ -13,7 +13,7 @@ use crate::cluster_up::servers::Servers;
 /// A cluster, with the computer of its administrator.
 pub(crate) enum Site<'a> {
     Dev(&'a DevProcess),
-    /// Its only node is `one`.
+    /// A cluster on a server. The only node is named `one`.
     Server(&'a Servers),
 }
 

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 
 use super::authority::{Authority, run};
-use super::{ANY, SHOP, expiry};
+use super::{ANY, SHOP, certificate_expiry};
 use crate::support::http_client;
 
 /// The TSIG key, in base64.
@@ -77,12 +77,12 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     dev.pm(&["domain", "add", "hello", ANY]).await?.success()?;
 
     ensure!(refused.stderr.contains("check the key"), "{refused:?}");
-    eventually("the wildcard has a certificate", || async { expiry(&dev, ANY).await.ok()? }).await?;
+    eventually("the wildcard has a certificate", || async { certificate_expiry(&dev, ANY).await.ok()? }).await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
 
     // X13: no request for this name would reach a router.
     dev.pm(&["domain", "add", "hello", SHOP]).await?.success()?;
-    eventually("the name has a certificate", || async { expiry(&dev, SHOP).await.ok()? }).await?;
+    eventually("the name has a certificate", || async { certificate_expiry(&dev, SHOP).await.ok()? }).await?;
     dev.mark_passed();
     Ok(())
 }

@@ -59,7 +59,7 @@ async fn machines_join_immediately_after_the_leaders_clock_was_ahead() -> Result
     })
     .await?;
 
-    // What is written now takes the log's time an hour ahead of every clock.
+    // This write moves the log's time an hour ahead of every clock.
     cluster.make_token(ALL_ROLES).await?;
     cluster.set_clock(leader, 0)?;
 

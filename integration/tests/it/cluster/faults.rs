@@ -15,7 +15,7 @@ pub(crate) enum Fault {
     WrongClock,
     /// The machine cannot reach the given machine, but both reach the third.
     PartedFrom(u8),
-    /// No machine reaches a pacemaker of another one, so none of them leads.
+    /// No machine can reach another machine's pacemaker, so there is no leader.
     NoLeader,
 }
 

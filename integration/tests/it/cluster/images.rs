@@ -43,7 +43,7 @@ async fn run_inside(cluster: &NamespaceCluster, script: &str) -> Result<(String,
     Ok((output.success()?.stdout.trim().to_owned(), id))
 }
 
-/// Moves a service to the next machine after that of `application`, and returns that machine.
+/// Moves a service to the machine that follows the machine of `application`, and returns the new machine.
 async fn move_to_next(cluster: &NamespaceCluster, service: &str, application: &str) -> Result<u8> {
     let instances = cluster.instances(application).await?;
     let next = cluster.machine_of(instances.first().context("it runs")?.node)? % 3 + 1;

@@ -57,7 +57,7 @@ impl Targets {
 }
 
 /// The names of the targets that a probe reached, from the line of its output that begins with `row`.
-fn reached(output: &str, row: &str) -> Result<BTreeSet<String>> {
+fn reached_targets(output: &str, row: &str) -> Result<BTreeSet<String>> {
     let (_, rest) =
         output.split_once(&format!("{row}reached:")).with_context(|| format!("no probe of `{row}` in {output}"))?;
     let line = rest.lines().next().unwrap_or_default();
@@ -131,7 +131,7 @@ fn application(name: &str, targets: &Targets) -> Result<TestApp> {
     Ok(application)
 }
 
-fn shop(targets: &Targets) -> Result<TestApp> {
+fn shop_app(targets: &Targets) -> Result<TestApp> {
     let mut shop = application("shop", targets)?;
     let web = instance_type("web", "busybox httpd -f -p %(port)d", json!({ "quantity": 3 }));
     let worker = instance_type("worker", &format!("busybox httpd -f -p {FURTHER_PORT}"), json!({ "standalone": true }));
@@ -139,7 +139,7 @@ fn shop(targets: &Targets) -> Result<TestApp> {
     Ok(shop)
 }
 
-fn image(targets: &Targets) -> Result<TestApp> {
+fn image_app(targets: &Targets) -> Result<TestApp> {
     let mut image = application("image", targets)?;
     image.file("Dockerfile", DOCKERFILE)?;
     fs::copy("/bin/busybox", image.path().join("busybox"))?;
@@ -162,7 +162,7 @@ async fn check_running(cluster: &NamespaceCluster, rows: &[Row<'_>], expected: &
     for Row { name, instances, page } in rows {
         for (machine, port) in *instances {
             let request = format!("busybox wget -qO- http://127.0.0.1:{port}/cgi-bin/{page}");
-            let mut reached = reached(&on(cluster, *machine, &request).await?, "")?;
+            let mut reached = reached_targets(&on(cluster, *machine, &request).await?, "")?;
             // The name of an instance's own type is its loopback interface, where only the image has port 80.
             if *name == "instance" {
                 reached.insert("own-type".to_owned());
@@ -202,7 +202,7 @@ async fn start() -> Result<(NamespaceCluster, Targets)> {
     let mut reachable = BTreeSet::new();
     for machine in NODES {
         let output = on(&cluster, machine, &format!("cd {}; {PROBE}", files.argument()?)).await?;
-        reachable.extend(reached(&output, "")?);
+        reachable.extend(reached_targets(&output, "")?);
     }
     assert!(reachable.is_superset(&targets.forbidden), "{reachable:?}");
 
@@ -212,8 +212,8 @@ async fn start() -> Result<(NamespaceCluster, Targets)> {
 #[tokio::test]
 async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     let (mut cluster, targets) = start().await?;
-    let mut shop = shop(&targets)?;
-    let image = image(&targets)?;
+    let mut shop = shop_app(&targets)?;
+    let image = image_app(&targets)?;
     let allowed = &targets.allowed;
     cluster.deploy(&shop).await?;
     shop.prepare(&[&format!("{PROBE} | sed s/^/build-/")])?;
@@ -226,12 +226,12 @@ async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     let preview = pm(&cluster, &format!("--workspace shop-pr-7 run shop -- {PROBE}")).await?;
     let dockerfile = pm(&cluster, &format!("deploy {}", image.argument()?)).await?;
 
-    assert_eq!(&reached(&deployment, "build-")?, allowed);
-    assert_eq!(&reached(&deployment, "release-")?, allowed);
-    assert_eq!(&reached(&command, "")?, allowed);
-    assert_eq!(reached(&preview, "")?, targets.without(&["allow-from"]));
+    assert_eq!(&reached_targets(&deployment, "build-")?, allowed);
+    assert_eq!(&reached_targets(&deployment, "release-")?, allowed);
+    assert_eq!(&reached_targets(&command, "")?, allowed);
+    assert_eq!(reached_targets(&preview, "")?, targets.without(&["allow-from"]));
     // A first build has no instances yet.
-    assert_eq!(reached(&dockerfile, "dockerfile-")?, targets.without(&["own-type"]));
+    assert_eq!(reached_targets(&dockerfile, "dockerfile-")?, targets.without(&["own-type"]));
 
     let instances = ports_of(&cluster, "shop").await?;
     let containers = ports_of(&cluster, "image").await?;

@@ -145,7 +145,7 @@ async fn partition_between_two_pacemakers_changes_the_leader_at_most_once() -> R
 }
 
 /// The links of three machines as (from, to), in an order that depends on the seed.
-fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
+fn shuffled_links(mut seed: u64) -> Vec<(u8, u8)> {
     let mut links: Vec<(u8, u8)> =
         (1..=3).flat_map(|from| (1..=3).map(move |to| (from, to))).filter(|(from, to)| from != to).collect();
     let mut order = Vec::new();
@@ -171,12 +171,12 @@ async fn cluster_recovers_when_stalled_links_clear_in_any_order() -> Result<()> 
         history.wait_for(10).await?;
 
         let mut blocked_links = Vec::new();
-        for link in shuffled(2 * round) {
+        for link in shuffled_links(2 * round) {
             blocked_links.push(link);
             cluster.network.block_links(&blocked_links)?;
             lasts(BLOCKED_FOR).await;
         }
-        for link in shuffled(2 * round + 1) {
+        for link in shuffled_links(2 * round + 1) {
             blocked_links.retain(|blocked| *blocked != link);
             cluster.network.block_links(&blocked_links)?;
             lasts(BLOCKED_FOR).await;

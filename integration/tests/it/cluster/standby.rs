@@ -22,7 +22,7 @@ fn number_in(variable: &str) -> Result<Option<u64>> {
 }
 
 /// Waits for a line in the log of the database's servers.
-async fn logged(shop: &Shop, part: &str) -> Result<String> {
+async fn wait_for_log_line(shop: &Shop, part: &str) -> Result<String> {
     eventually(&format!("a server logs `{part}`"), || async {
         let log = shop.pm(&["logs", "db.shop", "--lines", "2000"]).await.ok()?;
         log.lines().rfind(|line| line.contains(part)).map(str::to_owned)
@@ -73,11 +73,11 @@ async fn split_brain(shop: &mut Shop, url: &str) -> Result<()> {
     let mut psql = vec![url, "-c", "SET synchronous_commit = local"];
     psql.extend(["-c", "CREATE TABLE a ()", "-c", "CREATE TABLE b ()", "-c", "CREATE TABLE c ()"]);
     shop.cluster.run_on(primary, "psql", &psql).await?.success()?;
-    shop.counts().await?;
+    shop.wait_for_new_writes().await?;
     shop.repair()?;
 
     assert_eq!(shop.synced_pair().await?, (standby, primary));
-    let dropped = logged(shop, "unacknowledged commits").await?;
+    let dropped = wait_for_log_line(shop, "unacknowledged commits").await?;
     // The application and autovacuum may have added a few of their own.
     assert!((3..10).any(|count| dropped.contains(&format!("dropping {count} "))), "{dropped}");
     Ok(())
@@ -109,7 +109,7 @@ async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
         shop.cluster.end_agent(machine).await?;
     }
     lasts(LEASES_END).await;
-    shop.counts().await?;
+    shop.wait_for_new_writes().await?;
 
     shop.inject(standby, Fault::Frozen).await?;
     lasts(LEASES_END).await;
@@ -121,14 +121,14 @@ async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
     let force = ["service", "force-primary", "db.shop", "--yes"];
     shop.cluster.run_on(standby, "pm", &force).await?.failure()?;
     shop.cluster.run_on(primary, "pm", &force).await?.success()?;
-    shop.counts().await?;
+    shop.wait_for_new_writes().await?;
 
     shop.repair()?;
     for machine in 1..=3 {
         shop.cluster.start_agent(machine)?;
     }
     shop.cluster.wait_all_joined().await?;
-    logged(shop, "stopped serving").await?;
+    wait_for_log_line(shop, "stopped serving").await?;
     assert_eq!(shop.synced_pair().await?, (primary, standby));
     Ok(())
 }
@@ -175,7 +175,7 @@ async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Res
     supervisor.pause();
     let cut =
         eventually("its connection is cut", || async { direct_connections().await.filter(|count| *count == 0) }).await;
-    let counted = shop.counts().await;
+    let counted = shop.wait_for_new_writes().await;
     supervisor.resume();
 
     cut.and(counted)?;
@@ -190,11 +190,11 @@ async fn measure(shop: &mut Shop, name: &str, faults: &[(u8, Fault)], limit: Opt
     }
     lasts(limit.unwrap_or(LEASES_END)).await;
     if limit.is_none() {
-        shop.counts().await.context(name.to_owned())?;
+        shop.wait_for_new_writes().await.context(name.to_owned())?;
     }
 
     shop.repair()?;
-    shop.counts().await?;
+    shop.wait_for_new_writes().await?;
     shop.cluster.wait_all_joined().await?;
     shop.synced_pair().await?;
 
@@ -210,7 +210,7 @@ mod gate {
         let (primary, standby) = shop.synced_pair().await?;
 
         shop.inject(primary, Fault::PowerCut).await?;
-        shop.counts().await?;
+        shop.wait_for_new_writes().await?;
         shop.repair()?;
 
         shop.pair_where(|(new_primary, _)| new_primary == standby).await?;
@@ -245,7 +245,7 @@ mod gate {
                 lasts(Duration::from_millis(duration_ms)).await;
             }
             shop.repair()?;
-            shop.counts().await.with_context(|| format!("seed {seed}"))?;
+            shop.wait_for_new_writes().await.with_context(|| format!("seed {seed}"))?;
 
             let history = shop.history()?;
             println!(" outage {} ms", history.longest_outage(started));
@@ -309,7 +309,7 @@ mod soak {
             pm(change).await?;
             pm(undo).await?;
             shop.synced_pair().await?;
-            shop.counts().await?;
+            shop.wait_for_new_writes().await?;
             assert_eq!(shop.sql("TABLE answers").await?, "42", "{undo}");
         }
         pm("workspace create live").await?;
@@ -335,7 +335,7 @@ async fn minor_update_restarts_both_servers_and_loses_no_write() -> Result<()> {
         let (primary, standby) = shop.synced_pair().await?;
         let before = shop.cluster.instances("db.shop").await?;
         shop.pm(&["service", "upgrade", "shop", "db", "--yes"]).await?;
-        shop.counts().await?;
+        shop.wait_for_new_writes().await?;
 
         let after = shop.cluster.instances("db.shop").await?;
         assert_eq!(shop.synced_pair().await?, (standby, primary));

@@ -85,7 +85,7 @@ async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
     .with_context(|| admin.logs())?;
 
     admin.kill_one(2).await?;
-    admin.forget(2).await?;
+    admin.remove_dead_node(2).await?;
     let nodes = admin.json(&["node", "list"]).await?;
     let numbers: Vec<_> = nodes.as_array().into_iter().flatten().map(|node| node["id"].clone()).collect();
     assert_eq!(numbers, [json!(1), json!(3)], "{nodes}");

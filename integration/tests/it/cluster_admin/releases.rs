@@ -240,7 +240,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     admin.programs = [(2, second), (3, first)].into();
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
-    let output = admin.refused(2, text(&token["join_command"])?).await?;
+    let output = admin.join_expecting_refusal(2, text(&token["join_command"])?).await?;
     assert!(output.contains("install the new pm there"), "{output}");
 
     for (machine, count) in [(2, 2), (3, 3)] {

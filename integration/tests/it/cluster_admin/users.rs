@@ -43,7 +43,7 @@ impl Admin {
     }
 
     /// Invites a user, who chooses a password. Returns the token of that login.
-    async fn user(&self, name: &str, arguments: &[&str]) -> Result<String> {
+    async fn create_user(&self, name: &str, arguments: &[&str]) -> Result<String> {
         let invite = [&["user", "invite", name], arguments].concat();
         let invited = self.json(&invite).await?;
 
@@ -99,7 +99,7 @@ async fn deploy_both(admin: &Admin) -> Result<()> {
 async fn users_see_only_their_own_applications() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     deploy_both(&admin).await?;
-    let laura = admin.user("laura", &["--app", "tea", "--role", "operator"]).await?;
+    let laura = admin.create_user("laura", &["--app", "tea", "--role", "operator"]).await?;
     // A token that she creates for a program must stop working when she is removed.
     let create = ["token", "create", "build", "--app", "tea", "--format", "json"];
     let created: Value = admin.pm_by(&laura, &create).await?.success()?.json()?;

@@ -38,12 +38,12 @@ const UNUSED: [(&str, &str); 7] = [
 ];
 
 /// The name and the text of each source file below a directory.
-fn sources(directory: &Path) -> Result<Vec<(String, String)>> {
+fn read_sources(directory: &Path) -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            files.extend(sources(&path)?);
+            files.extend(read_sources(&path)?);
         } else if let Some(name) = path.file_stem() {
             files.push((name.to_string_lossy().into(), fs::read_to_string(&path)?));
         }
@@ -54,7 +54,7 @@ fn sources(directory: &Path) -> Result<Vec<(String, String)>> {
 #[test]
 fn each_endpoint_without_a_page_has_a_reason() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let pages = sources(&root.join("pacemaker/console/src"))?;
+    let pages = read_sources(&root.join("pacemaker/console/src"))?;
     let is_used = |module: &str, name: &str| {
         pages.iter().any(|(_, text)| {
             let mut words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
@@ -63,7 +63,7 @@ fn each_endpoint_without_a_page_has_a_reason() -> Result<()> {
     };
 
     let mut unused = BTreeSet::new();
-    for (module, text) in sources(&root.join("common/src/api"))? {
+    for (module, text) in read_sources(&root.join("common/src/api"))? {
         for item in text.split("pub const ").skip(1) {
             let (name, rest) = item.split_once(": ").unwrap_or_default();
             let (_, method) = rest.split_once("Endpoint::").unwrap_or_default();
@@ -94,7 +94,7 @@ fn each_class_in_a_page_has_a_style() -> Result<()> {
             .collect()
     };
 
-    let pages = sources(&root.join("src"))?;
+    let pages = read_sources(&root.join("src"))?;
     let used: BTreeSet<_> = pages.iter().flat_map(|(_, text)| classes_in(text, " .")).collect();
 
     // Scripts find the reason for a refusal by this class.

@@ -75,7 +75,7 @@ mod gate {
         ensure!(output.contains("`web/clean` succeeded"), "{output}");
         ensure!(output.contains("    | done: /ok?clean\n"), "{output}");
 
-        let run: CronRunView = super::super::json(&dev, &["cron", "run", APP, "web/clean"]).await?;
+        let run: CronRunView = super::super::pm_json(&dev, &["cron", "run", APP, "web/clean"]).await?;
         ensure!(run.trigger == CronTrigger::Manual, "{run:?}");
         let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?.success()?.stdout;
         ensure!(log.contains("200") && log.contains("text/plain"), "{log}");

@@ -74,7 +74,7 @@ fn parse_path(path: &str) -> Option<(usize, &str)> {
 }
 
 /// The indexes of the crons that `pm app validate` refuses. Checks that each fault names the hostile field.
-async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BTreeSet<usize>> {
+async fn refused_cron_indexes(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BTreeSet<usize>> {
     let mut receiver = Receiver::new(APP)?;
     for (_, cron) in crons {
         add(&mut receiver, cron)?;
@@ -110,7 +110,7 @@ async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() ->
     // A type has at most a hundred crons, so the crons of each field are validated separately.
     for field in ["name", "uri", "username", "password", "timezone", "runspec"] {
         let candidates: Vec<_> = crons().into_iter().filter(|(hostile_field, _)| *hostile_field == field).collect();
-        let refused = refused(&dev, &candidates).await?;
+        let refused = refused_cron_indexes(&dev, &candidates).await?;
         ensure!(refused.len() < candidates.len() || ["timezone", "runspec"].contains(&field));
         accepted.extend(
             candidates.into_iter().enumerate().filter(|(index, _)| !refused.contains(index)).map(|(_, cron)| cron),
@@ -125,7 +125,7 @@ async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() ->
         add(&mut receiver, cron)?;
     }
     deploy(&dev, receiver.application()).await?;
-    let listed: Vec<CronView> = super::json(&dev, &["cron", "list", APP]).await?;
+    let listed: Vec<CronView> = super::pm_json(&dev, &["cron", "list", APP]).await?;
     ensure!(listed.len() == accepted.len());
 
     for (field, cron) in &accepted {

@@ -76,7 +76,7 @@ pub(crate) async fn wait_tested(dev: &DevProcess, application: &str, backup: u64
     .await
 }
 
-/// Sends the number of a copy as that of an import, which must be refused.
+/// Tries to abandon a copy as if it were an import, which must be refused.
 async fn try_to_abandon_copy(dev: &DevProcess) -> Result<()> {
     let shop = dev.application("shop").await?;
     let service = &shop.services[0];

@@ -70,12 +70,12 @@ impl Databases {
         Self { services }
     }
 
-    /// What `pm service client` writes, with this standard input.
+    /// Runs `pm service client` with `input` as its standard input, and returns its output.
     async fn client(&self, words: &[&str], input: &[u8]) -> Result<Vec<u8>> {
         let mut command = Command::new(pm_program()?);
         command.args(["service", "client"]).args(words);
         command.env("PM_SERVICES", &self.services);
-        output(command, input).await
+        run_with_input(command, input).await
     }
 
     /// An export, without the lines that differ between two exports of the same data.
@@ -109,7 +109,7 @@ impl Databases {
 }
 
 /// Runs a program, which must succeed, and returns its standard output.
-async fn output(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
+async fn run_with_input(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
     let mut pipe = child.stdin.take().context("it reads")?;
@@ -134,7 +134,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
         let port = server.port.to_string();
         psql.args(["-qAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", &port]);
         psql.args(["-U", user, "-d", database]).env("PGPASSWORD", PASSWORD);
-        output(psql, script.as_bytes()).await
+        run_with_input(psql, script.as_bytes()).await
     };
     eventually("it lets somebody in", || async { psql("admin", "postgres", "").await.ok() }).await?;
 
@@ -158,7 +158,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
         let mut dump = Command::new("pg_dump");
         dump.args(["--no-blobs", "--exclude-table=jobs", option, &url]);
         dump.env("PGPASSWORD", PASSWORD);
-        let plain = output(dump, b"").await?;
+        let plain = run_with_input(dump, b"").await?;
         let before = databases.export(&[]).await?;
         databases.client(&["import"], &plain).await?;
         ensure!(databases.export(&[]).await? == before, "{option} changes data");
@@ -179,7 +179,7 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
         let mut mysql = Command::new("mysql");
         mysql.args(["--no-defaults", "--protocol=tcp", "--host=127.0.0.1", "--user", user]);
         mysql.arg(format!("--port={}", server.port)).env("MYSQL_PWD", PASSWORD);
-        output(mysql, script.as_bytes()).await
+        run_with_input(mysql, script.as_bytes()).await
     };
     eventually("it lets somebody in", || async { mysql("admin", "").await.ok() }).await?;
 

@@ -10,7 +10,7 @@ const ACCOUNTS: &str = "select count(*) from pg_roles where rolname like 'shop%'
 const DATABASES: &str = "select count(*) from pg_database where datname like 'shop%'";
 
 /// Waits until a query returns `answer`.
-async fn until(url: &str, sql: &str, answer: &str) -> Result<()> {
+async fn wait_for_query_result(url: &str, sql: &str, answer: &str) -> Result<()> {
     let description = format!("`{sql}` gives {answer}");
     eventually(&description, || async { (query(url, sql).await? == answer).then_some(()) }).await
 }
@@ -33,7 +33,7 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
     for (made, dropped) in [("select 1", "select 1"), (ACCOUNTS, DATABASES), (DATABASES, ACCOUNTS)] {
         let deploy = ["deploy", "--detach", shop.argument()?];
         dev.pm(&deploy).await?.success()?;
-        until(&url, made, "1").await?;
+        wait_for_query_result(&url, made, "1").await?;
         crash(&mut dev).await?;
 
         eventually("the application has its database", || async {
@@ -54,10 +54,10 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
         })
         .await?;
         let answer = if dropped == "select 1" { "1" } else { "0" };
-        until(&url, dropped, answer).await?;
+        wait_for_query_result(&url, dropped, answer).await?;
         crash(&mut dev).await?;
-        until(&url, DATABASES, "0").await?;
-        until(&url, ACCOUNTS, "0").await?;
+        wait_for_query_result(&url, DATABASES, "0").await?;
+        wait_for_query_result(&url, ACCOUNTS, "0").await?;
         eventually("the application is gone", || async { dev.application("shop").await.err() }).await?;
     }
     dev.mark_passed();

@@ -42,7 +42,7 @@ const CODE_QUERY: &str = "INSERT INTO content VALUES (10); SELECT sum(a) FROM do
 /// A kind of server.
 struct DatabaseKind {
     plugin: &'static str,
-    /// Its client, with the options that name a database and a statement.
+    /// The database's client program, with the options that name a database and a statement.
     client: &'static [&'static str],
     /// How its dumps begin and end.
     dump: [&'static str; 2],
@@ -264,7 +264,7 @@ async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Re
     .await
 }
 
-async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
+async fn check_survival(kind: &DatabaseKind, server: &Server) -> Result<()> {
     let (mut dev, gate) = shop_with_backup(kind, server).await?;
     let live = kind.databases(server.port).await?.remove(0);
     let step = STEP.div_ceil(rounds(1, 1, 50));
@@ -323,12 +323,12 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
 
 #[tokio::test]
 async fn postgres_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
-    survives(&POSTGRESQL, &servers::postgres().await?).await
+    check_survival(&POSTGRESQL, &servers::postgres().await?).await
 }
 
 #[tokio::test]
 async fn mariadb_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
-    survives(&MARIADB, &servers::mariadb().await?).await
+    check_survival(&MARIADB, &servers::mariadb().await?).await
 }
 
 mod soak {

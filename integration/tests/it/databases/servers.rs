@@ -142,11 +142,11 @@ pub(crate) async fn postgres() -> Result<Server> {
     let port = *ports.ports().start();
     let arguments = [
         "-D".to_owned(),
-        text(&data)?,
+        path_to_string(&data)?,
         format!("-cport={port}"),
         "-clisten_addresses=127.0.0.1".to_owned(),
         "-cmax_connections=20".to_owned(),
-        format!("-cunix_socket_directories={}", text(directory.path())?),
+        format!("-cunix_socket_directories={}", path_to_string(directory.path())?),
     ];
     Server::new(&programs.join("postgres"), (directory, ports), &arguments).await
 }
@@ -194,18 +194,18 @@ pub(crate) async fn redis() -> Result<Server> {
     let content = format!(
         "port {}\nbind 127.0.0.1\ndir {}\nrequirepass \"{PASSWORD}\"\n",
         ports.ports().start(),
-        text(directory.path())?
+        path_to_string(directory.path())?
     );
     fs::write(&settings, content)?;
     if nix::unistd::geteuid().is_root() {
         chown(&settings, Some(NOBODY), Some(NOBODY))?;
     }
 
-    let arguments = [text(&settings)?];
+    let arguments = [path_to_string(&settings)?];
     Server::new(Path::new("/usr/bin/redis-server"), (directory, ports), &arguments).await
 }
 
-fn text(path: &Path) -> Result<String> {
+fn path_to_string(path: &Path) -> Result<String> {
     Ok(path.to_str().context("the name is UTF-8")?.to_owned())
 }
 

@@ -197,7 +197,7 @@ impl Source {
         })
     }
 
-    /// Its text without comments and tests.
+    /// The text of the file without comments and tests.
     fn code(&self) -> String {
         let code = self.text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         code.replace("#[cfg(test)]\nuse ", "// ")

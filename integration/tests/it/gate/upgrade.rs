@@ -103,46 +103,46 @@ async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
 
 /// Checks the data that the sixth release has added.
 async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()> {
-    let runs = json(dev, &["cron", "history", "wiki", "stamp"]).await?;
+    let runs = pm_json(dev, &["cron", "history", "wiki", "stamp"]).await?;
     let run = runs.as_array().into_iter().flatten().rfind(|run| run["state"] == "succeeded");
     let run = run.with_context(|| format!("no run has succeeded: {runs}"))?["id"].to_string();
     let output = dev.pm(&["cron", "log", &run]).await?.success()?;
     ensure!(!output.stdout.is_empty(), "{output:?}");
 
-    answers(dev, "notes", "released").await?;
+    wait_for_page_text(dev, "notes", "released").await?;
     let shell = ["service", "shell", "notes", "check"];
     let copy = integration::PmOutput::with_input(&dev.config_home(), &shell, "TABLE notes;\n").await?.success()?;
     ensure!(copy.stdout.contains("released"), "{copy:?}");
 
-    prints(dev, "why broken", &["MAIL_FROM"]).await?;
-    prints(dev, "run broken -- echo entered", &["entered"]).await
+    assert_prints(dev, "why broken", &["MAIL_FROM"]).await?;
+    assert_prints(dev, "run broken -- echo entered", &["entered"]).await
 }
 
 /// Checks the data that the fifth release has added.
 async fn has_protection(dev: &DevProcess) -> Result<()> {
     // The page of `ledger` shows the number of its rows.
-    answers(dev, "ledger", "2").await?;
-    prints(dev, "protect ledger", &["omar", "release 2", ", backup 1"]).await?;
-    prints(dev, "protect ledger --restore 1 --yes", &[]).await?;
-    answers(dev, "ledger", "1").await
+    wait_for_page_text(dev, "ledger", "2").await?;
+    assert_prints(dev, "protect ledger", &["omar", "release 2", ", backup 1"]).await?;
+    assert_prints(dev, "protect ledger --restore 1 --yes", &[]).await?;
+    wait_for_page_text(dev, "ledger", "1").await
 }
 
 /// Checks the data that the fourth release has added.
 async fn has_definitions_and_backup_sets(dev: &DevProcess) -> Result<()> {
-    prints(dev, "app export guestbook", &["memory: 300M"]).await?;
-    prints(dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
+    assert_prints(dev, "app export guestbook", &["memory: 300M"]).await?;
+    assert_prints(dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
 
     // The secret is newer than the release.
-    prints(dev, "--workspace staging restart hello", &[]).await?;
+    assert_prints(dev, "--workspace staging restart hello", &[]).await?;
     let secret = "--workspace staging run hello -- printenv SHARED_KEY";
-    prints(dev, secret, &["secret-of-staging"]).await?;
+    assert_prints(dev, secret, &["secret-of-staging"]).await?;
 
-    prints(dev, "service restore wiki --all --yes", &[]).await?;
-    prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    assert_prints(dev, "service restore wiki --all --yes", &[]).await?;
+    assert_prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
 
     let paused = DevProcess::host("paused");
     assert_eq!(dev.get(&paused, "/").await?.status, 503);
-    prints(dev, "start paused", &[]).await?;
+    assert_prints(dev, "start paused", &[]).await?;
     assert_eq!(dev.get(&paused, "/").await?.status, 200);
     Ok(())
 }
@@ -162,12 +162,12 @@ async fn has_rules_and_kept_files(dev: &DevProcess) -> Result<()> {
     })
     .await?;
 
-    prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
-    prints(dev, "--workspace staging run hello -- env", &["STAGE="]).await
+    assert_prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    assert_prints(dev, "--workspace staging run hello -- env", &["STAGE="]).await
 }
 
 /// Runs a command whose output must contain these texts.
-async fn prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
+async fn assert_prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
     let words: Vec<&str> = line.split(' ').collect();
     let output = dev.pm(&words).await?.success()?.stdout;
     let missing = expected.iter().find(|text| !output.contains(**text));
@@ -177,16 +177,16 @@ async fn prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
 
 /// Checks the data that the second release has added.
 async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
-    answers(dev, "notes", "released").await?;
+    wait_for_page_text(dev, "notes", "released").await?;
     let domain = dev.get("guestbook.example.test", "/").await?;
     assert_eq!(domain.status, 200, "{}", domain.text());
-    prints(dev, "env list guestbook", &["API_KEY", "GREETING"]).await?;
-    prints(dev, "run guestbook -- printenv API_KEY GREETING", &["\n"]).await?;
-    prints(dev, "run chores -- find /data -name note.txt", &["note.txt"]).await?;
-    prints(dev, "service show notes db", &["db", "1"]).await?;
-    prints(dev, "cron list chores", &["clean", "report"]).await?;
-    prints(dev, "user list", &["laura"]).await?;
-    prints(dev, "token list", &["ci"]).await?;
+    assert_prints(dev, "env list guestbook", &["API_KEY", "GREETING"]).await?;
+    assert_prints(dev, "run guestbook -- printenv API_KEY GREETING", &["\n"]).await?;
+    assert_prints(dev, "run chores -- find /data -name note.txt", &["note.txt"]).await?;
+    assert_prints(dev, "service show notes db", &["db", "1"]).await?;
+    assert_prints(dev, "cron list chores", &["clean", "report"]).await?;
+    assert_prints(dev, "user list", &["laura"]).await?;
+    assert_prints(dev, "token list", &["ci"]).await?;
 
     let drop_database = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
     // The application cannot end the session of a backup, and an overdue backup begins at the start.
@@ -199,8 +199,8 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     })
     .await?;
 
-    prints(dev, "service restore notes db --backup 1 --yes", &[]).await?;
-    answers(dev, "notes", "released").await
+    assert_prints(dev, "service restore notes db --backup 1 --yes", &[]).await?;
+    wait_for_page_text(dev, "notes", "released").await
 }
 
 /// Checks that all applications exist and run. `guestbook` is that application's current release, and `others` are
@@ -237,12 +237,12 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64
         Some(())
     })
     .await?;
-    answers(dev, "guestbook", "Guestbook").await?;
+    wait_for_page_text(dev, "guestbook", "Guestbook").await?;
 
-    let crons = json(dev, &["cron", "list", "chores"]).await?;
+    let crons = pm_json(dev, &["cron", "list", "chores"]).await?;
     assert_eq!(crons[0]["name"], "clean");
     assert_eq!(crons[0]["suspended"], true);
-    let runs = json(dev, &["cron", "history", "chores"]).await?;
+    let runs = pm_json(dev, &["cron", "history", "chores"]).await?;
     // Runs that were missed since the data was stored have no end.
     let runs = runs.as_array().context("there are runs")?;
     assert!(runs.iter().any(|run| run["cron"] == "web/clean" && !run["ended"].is_null()));
@@ -250,7 +250,7 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64
 }
 
 /// Waits until the page of an application has some words.
-async fn answers(dev: &DevProcess, application: &str, words: &str) -> Result<()> {
+async fn wait_for_page_text(dev: &DevProcess, application: &str, words: &str) -> Result<()> {
     eventually(&format!("`{application}` says {words}"), || async {
         let page = body(dev, application).await.ok()?;
         page.contains(words).then_some(())
@@ -262,7 +262,7 @@ async fn answers(dev: &DevProcess, application: &str, words: &str) -> Result<()>
 async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     let status = dev.client()?.cluster_status().await?;
     assert_eq!(status.protocol, ProtocolVersion::CURRENT);
-    let nodes = json(dev, &["node", "list"]).await?;
+    let nodes = pm_json(dev, &["node", "list"]).await?;
     assert_eq!(nodes[0]["release"], ProtocolVersion::CURRENT.0, "{nodes}");
 
     dev.pm(&["rollback", "guestbook"]).await?.success()?;
@@ -274,7 +274,7 @@ async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     Ok(())
 }
 
-async fn json(dev: &DevProcess, arguments: &[&str]) -> Result<Value> {
+async fn pm_json(dev: &DevProcess, arguments: &[&str]) -> Result<Value> {
     let arguments = [arguments, &["--format", "json"]].concat();
     dev.pm(&arguments).await?.success()?.json()
 }

@@ -137,7 +137,7 @@ impl Shop {
     }
 
     /// Replaces the placeholders of a command line, and changes the shop's code for its next deployment.
-    async fn fill(&self, line: &str, number: u32) -> Result<String> {
+    async fn fill_placeholders(&self, line: &str, number: u32) -> Result<String> {
         let client = self.dev.client()?;
         let application = self.dev.application("shop").await?;
         let mut points = client.get(&protection::VIEW, application.id, &NoQuery {}).await?.points;
@@ -254,10 +254,10 @@ async fn undo_is_whole(share: usize) -> Result<()> {
             let number = shop.counter;
             shop.prepare_for(last).await?;
             for line in preparations {
-                shop.run(&shop.fill(line, number).await?).await?;
+                shop.run(&shop.fill_placeholders(line, number).await?).await?;
             }
 
-            let undo = shop.operate(&shop.fill(last, number).await?).await?;
+            let undo = shop.operate(&shop.fill_placeholders(last, number).await?).await?;
             shop.undo(undo).await.with_context(|| format!("seed {seed}: {last}"))?;
 
             if let Some(earlier) = random.choice(&shop.history).cloned()

@@ -52,7 +52,7 @@ impl Scenario {
     }
 
     /// Waits until the cluster has checked a commit often enough to deploy it, and asserts that `first` is still live.
-    async fn holds(&self, commit: &str) -> Result<()> {
+    async fn assert_held_back(&self, commit: &str) -> Result<()> {
         let count_checks = || {
             let log = fs::read_to_string(self.forge.directory.join("requests"));
             log.map(|log| log.matches(&format!("sha={commit}&page=1&")).count())
@@ -120,7 +120,7 @@ async fn commit_waits_for_a_workflow_without_jobs_and_not_for_a_replaced_run() -
     github.set("runs", json!([workflow(&commit, 1, None)]))?;
     github.shows("workflow CI").await?;
     github.set("statuses", json!([{ "sha": commit, "context": "lint", "state": "success" }]))?;
-    github.holds(&commit).await?;
+    github.assert_held_back(&commit).await?;
 
     // The canceled job is on the second page.
     let mut jobs = vec![check_run(&commit, 1, "success"); 60];
@@ -206,7 +206,7 @@ async fn skipped_pipeline_does_not_ship_the_failed_commit_below_it() -> Result<(
 
     let skipped = gitlab.push("a typo [skip ci]").await?;
     gitlab.set("runs", json!([pipeline(&skipped, 2, "skipped")]))?;
-    gitlab.holds(&skipped).await?;
+    gitlab.assert_held_back(&skipped).await?;
 
     let fixed = gitlab.push("fixed").await?;
     gitlab.set("statuses", json!([job(&fixed, 3, "success")]))?;

@@ -67,7 +67,7 @@ impl Http {
 
     /// Trusts one authority, and presents no certificate.
     pub(crate) fn pinned(endpoints: &[String], authority: &str) -> Result<Self, Error> {
-        build(trusting(user_settings(endpoints), authority)?).map(Self::Fixed)
+        build(trust_authority(user_settings(endpoints), authority)?).map(Self::Fixed)
     }
 
     /// Presents a node's certificate.
@@ -103,10 +103,10 @@ impl Http {
 
 /// A pool that trusts one authority and presents no certificate.
 pub(crate) fn anonymous_pool(authority: &str) -> Result<reqwest::Client, Error> {
-    build(trusting(settings(USER_TCP_TIMEOUT), authority)?)
+    build(trust_authority(settings(USER_TCP_TIMEOUT), authority)?)
 }
 
-fn trusting(builder: ClientBuilder, authority: &str) -> Result<ClientBuilder, Error> {
+fn trust_authority(builder: ClientBuilder, authority: &str) -> Result<ClientBuilder, Error> {
     let config = tls::pinned_config(authority).map_err(|error| configuration("the authority's certificate", error))?;
     Ok(builder.tls_backend_preconfigured(config))
 }

@@ -37,7 +37,7 @@ impl Route {
         Ok(Self { known: Arc::new(watch::Sender::new(known)) })
     }
 
-    /// Replaces the endpoints. The one that answered last stays preferred if it is among them.
+    /// Replaces the endpoints. The endpoint that answered last stays preferred if it is in the new list.
     pub(crate) fn replace(&self, endpoints: &[String]) {
         let (valid, bad): (Vec<_>, Vec<_>) =
             endpoints.iter().cloned().partition(|endpoint| reqwest::Url::parse(endpoint).is_ok());

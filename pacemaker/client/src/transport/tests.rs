@@ -10,10 +10,10 @@ use tokio::net::TcpListener;
 use super::*;
 
 const REPORT: Endpoint<(), NoQuery, Json<u32>, ()> = Endpoint::post("/", "report", "");
-const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
+const BUSY_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
 /// Closes the connection instead of answering.
 const CLOSE: &str = "close";
-const DONE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7";
+const OK_RESPONSE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7";
 
 /// A pacemaker that sends these answers and repeats the last answer. For an empty answer, it hangs instead.
 struct ScriptedServer {
@@ -78,8 +78,8 @@ fn transport_to(endpoints: &[&str]) -> Transport {
 
 #[tokio::test]
 async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
-    let busy = ScriptedServer::start(&[BUSY]).await;
-    let good = ScriptedServer::start(&[DONE]).await;
+    let busy = ScriptedServer::start(&[BUSY_RESPONSE]).await;
+    let good = ScriptedServer::start(&[OK_RESPONSE]).await;
     let transport = transport_to(&["http://127.0.0.1:1", &busy.url, &good.url]);
 
     for _ in 0..3 {
@@ -92,8 +92,8 @@ async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
 
 #[tokio::test]
 async fn busy_pacemakers_are_retried_except_for_reports() {
-    let always_busy = ScriptedServer::start(&[BUSY]).await;
-    let recovering = ScriptedServer::start(&[BUSY, BUSY, DONE]).await;
+    let always_busy = ScriptedServer::start(&[BUSY_RESPONSE]).await;
+    let recovering = ScriptedServer::start(&[BUSY_RESPONSE, BUSY_RESPONSE, OK_RESPONSE]).await;
     let transport = transport_to(&[&always_busy.url, &recovering.url]);
 
     let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
@@ -109,7 +109,7 @@ async fn busy_pacemakers_are_retried_except_for_reports() {
 
 #[tokio::test]
 async fn request_is_repeated_if_the_only_pacemaker_drops_its_connection() {
-    let server = ScriptedServer::start(&[CLOSE, DONE]).await;
+    let server = ScriptedServer::start(&[CLOSE, OK_RESPONSE]).await;
     let transport = transport_to(&[&server.url]);
 
     let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
@@ -149,7 +149,7 @@ async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
 #[tokio::test]
 async fn watch_fails_over_with_the_reports_when_a_pacemaker_is_paused() {
     let paused = ScriptedServer::start(&[""]).await;
-    let good = ScriptedServer::start(&[DONE]).await;
+    let good = ScriptedServer::start(&[OK_RESPONSE]).await;
     let transport = transport_to(&[&paused.url, &good.url]);
     let watcher = transport.clone();
     let watching = tokio::spawn(async move { watcher.watch::<u32>("watch", "/", &NoQuery {}).await });

@@ -14,7 +14,7 @@ use http::{StatusCode, Uri};
 use maud::{Markup, html};
 use serde::de::DeserializeOwned;
 
-use super::review::{CONFIRMS, confirm_button, effects};
+use super::review::{CONFIRMS_FIELD, confirm_button, effects};
 use super::{Erased, Page, PageParameters, Section, path_of, refuse};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::{Console, session, visitor_connection};
@@ -39,15 +39,15 @@ pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
 
 /// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
 pub(crate) fn confirmation(question: &str) -> Markup {
-    html! { input type="hidden" name=(QUESTION) value=(question); }
+    html! { input type="hidden" name=(QUESTION_FIELD) value=(question); }
 }
 
 /// The form field that contains the question.
-const QUESTION: &str = "ask";
+const QUESTION_FIELD: &str = "ask";
 
 /// The page that asks for confirmation, if the form has a question.
 fn question_page(sent: &SentForm<'_>) -> Option<Page> {
-    let (_, question) = sent.fields.iter().find(|(name, _)| name == QUESTION)?;
+    let (_, question) = sent.fields.iter().find(|(name, _)| name == QUESTION_FIELD)?;
     let content = html! { p { (question) } };
     Some(sent.confirmation_page("Are you sure?", &content, &html! { button .main { "Continue" } }))
 }
@@ -55,7 +55,7 @@ fn question_page(sent: &SentForm<'_>) -> Option<Page> {
 /// The page with the effects of a change that has not been made.
 fn review_page(sent: &SentForm<'_>, comparison: &[Difference]) -> Page {
     let content = html! {
-        @if sent.fields.iter().any(|(name, _)| name == CONFIRMS) {
+        @if sent.fields.iter().any(|(name, _)| name == CONFIRMS_FIELD) {
             p { "The application has changed since you confirmed this." }
         }
         @if comparison.is_empty() { p { "The code and the settings stay the same." } }
@@ -80,7 +80,7 @@ struct SentForm<'a> {
 impl SentForm<'_> {
     /// A page whose button sends the same fields again, without the question. The script shows it in a dialog.
     fn confirmation_page(&self, title: &str, content: &Markup, button: &Markup) -> Page {
-        let fields = self.fields.iter().filter(|(name, _)| name != QUESTION && name != CONFIRMS);
+        let fields = self.fields.iter().filter(|(name, _)| name != QUESTION_FIELD && name != CONFIRMS_FIELD);
         Page::new(Section::Outside, title).fixed(html! {
             section .card data-review {
                 h1 { (title) }
@@ -157,9 +157,9 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
     })
 }
 
-/// The fields without those of the confirmation, which the handler's type may refuse. `None` if nothing is removed.
+/// The form without its confirmation fields, which the handler's type may refuse. `None` if it has no such fields.
 fn without_consent(sent: &SentForm<'_>) -> Option<Bytes> {
-    let handler_fields: Vec<_> = sent.fields.iter().filter(|(name, _)| name != CONFIRMS && name != "review").collect();
+    let handler_fields: Vec<_> = sent.fields.iter().filter(|(name, _)| name != CONFIRMS_FIELD && name != "review").collect();
     if handler_fields.len() == sent.fields.len() {
         return None;
     }

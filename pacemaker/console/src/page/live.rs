@@ -20,11 +20,11 @@ use crate::page::PageBuilder;
 /// Changes come in bursts, and no reader needs faster updates.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(700);
 /// Lets the leader follow up on a change first, for example by placing the instances after a scaling.
-const DEBOUNCE: Duration = Duration::from_millis(150);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(150);
 /// Refreshes graphs even if nothing has changed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Proxies close connections that are silent for a minute.
-const KEEPALIVE: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Events that wait for a slow reader.
 const QUEUED_EVENTS: usize = 8;
 
@@ -59,7 +59,7 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
     });
     let events = stream::iter([first]).chain(events).map(Ok::<Event, Infallible>);
 
-    let mut response = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEPALIVE)).into_response();
+    let mut response = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEPALIVE_INTERVAL)).into_response();
     // Without this header, nginx buffers several kilobytes of events.
     response.headers_mut().insert(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
     response
@@ -112,6 +112,6 @@ async fn follow(visitor: Visitor, build: PageBuilder, sender: &tokio::sync::mpsc
             changed = changes.changed() => if changed.is_err() { return },
             () = host::delay(REFRESH_INTERVAL) => {}
         }
-        sleep_until(earliest_update.max(Instant::now() + DEBOUNCE)).await;
+        sleep_until(earliest_update.max(Instant::now() + DEBOUNCE_DELAY)).await;
     }
 }

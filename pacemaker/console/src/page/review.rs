@@ -7,7 +7,7 @@ use super::sentence;
 use crate::start_command::displayed_command;
 
 /// The field with the ID of the comparison that the visitor has confirmed.
-pub(super) const CONFIRMS: &str = "confirms";
+pub(super) const CONFIRMS_FIELD: &str = "confirms";
 
 /// A hidden field that makes a form show its comparison under a title, even without a warning.
 pub(crate) fn always_reviewed(title: &str) -> Markup {
@@ -31,7 +31,7 @@ pub(crate) fn effects(comparison: &[Difference]) -> Markup {
 pub(crate) fn confirm_button(comparison: &[Difference], label: &str) -> Markup {
     let has_warning = comparison.iter().any(Difference::needs_consent);
     html! {
-        button .main .danger[has_warning] name=(CONFIRMS) value=(comparison_id(comparison)) {
+        button .main .danger[has_warning] name=(CONFIRMS_FIELD) value=(comparison_id(comparison)) {
             (label) @if has_warning { " anyway" }
         }
     }

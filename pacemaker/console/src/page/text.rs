@@ -5,9 +5,9 @@ use maud::{Markup, html};
 
 use crate::labels::{capitalized, wrapping};
 
-/// The places in the console that do the same as verbs of `pm`: the verbs, the label of the place, and its path below
-/// that of the application.
-const CONTROLS: [(&str, &str, &str); 10] = [
+/// The console's equivalents of `pm` verbs: the verbs, the label in the console, and the path relative to the
+/// application's path.
+const VERB_EQUIVALENTS: [(&str, &str, &str); 10] = [
     ("env", "Variables", "/variables"),
     ("service", "Data", "/data"),
     ("set keep", "Settings", "/configuration"),
@@ -58,7 +58,7 @@ pub(crate) fn control_in(text: &str) -> Option<Control> {
 fn control(command: &str) -> Option<Control> {
     let mut words = command.strip_prefix("pm ")?.split(' ');
     let verb = words.next()?;
-    let (_, label, path) = CONTROLS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
+    let (_, label, path) = VERB_EQUIVALENTS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
 
     // The remaining words are a second verb, if any, the application, and then the values that the user must enter.
     let values: Vec<&str> = match verb {

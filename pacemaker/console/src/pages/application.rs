@@ -74,7 +74,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// A page that a menu leads to.
 pub(super) struct Tab {
-    /// The path below that of the application.
+    /// The tab's path, relative to the application's path.
     path: &'static str,
     label: &'static str,
     /// The role that has something to do on the page.

@@ -22,7 +22,7 @@ use crate::page::{FormResponse, form, redirect};
 use crate::tails::{AtEnd, Log};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/jobs/{job}/abort", form(abort)).route("/jobs/{job}/output", get(output))
+    Router::new().route("/jobs/{job}/abort", form(abort)).route("/jobs/{job}/output", get(stream_output))
 }
 
 /// The output that the page starts with, in bytes; the rest follows as events.
@@ -190,7 +190,7 @@ async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<FormRespon
     redirect(format!("/jobs/{id}"))
 }
 
-async fn output(visitor: Visitor, headers: HeaderMap, Path(id): Path<JobId>, Query(resume): Query<Resume>) -> Response {
+async fn stream_output(visitor: Visitor, headers: HeaderMap, Path(id): Path<JobId>, Query(resume): Query<Resume>) -> Response {
     let position = resume.position(&headers).parse().unwrap_or(0);
     follow::job(visitor, id, position)
 }

@@ -31,12 +31,12 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/machines/{node}/remove", form(remove))
 }
 
-const HOUR: StatisticsQuery = StatisticsQuery { application: None, last: Some(3600), step: Some(60), by: None };
+const LAST_HOUR_QUERY: StatisticsQuery = StatisticsQuery { application: None, last: Some(3600), step: Some(60), by: None };
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (nodes, statistics, status, cluster) = tokio::join!(
         visitor.get(&LIST, (), &NoQuery {}),
-        visitor.best_effort(visitor.get(&NODES, (), &HOUR)),
+        visitor.best_effort(visitor.get(&NODES, (), &LAST_HOUR_QUERY)),
         problems::load_status(&visitor),
         visitor.get(&CLUSTER, (), &NoQuery {}),
     );
@@ -123,7 +123,7 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
     let (view, statistics, applications, rights) = tokio::join!(
         visitor.get(&VIEW, id, &NoQuery {}),
-        visitor.best_effort(visitor.get(&NODES, (), &HOUR)),
+        visitor.best_effort(visitor.get(&NODES, (), &LAST_HOUR_QUERY)),
         visitor.get(&APPLICATIONS, (), &filter),
         visitor.rights(),
     );
@@ -210,7 +210,7 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     };
     let axis = TimeAxis {
         from: Timestamp::default(),
-        length: Span::seconds(HOUR.step.unwrap_or_default() * points.len().saturating_sub(1) as u64),
+        length: Span::seconds(LAST_HOUR_QUERY.step.unwrap_or_default() * points.len().saturating_sub(1) as u64),
         releases: Vec::new(),
     };
 

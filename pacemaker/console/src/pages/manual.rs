@@ -18,10 +18,10 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::{Page, Section, page};
 
 /// The list of all pages.
-const CONTENTS: &str = "/manual/docs/README.md";
+const CONTENTS_PATH: &str = "/manual/docs/README.md";
 
 /// Released addresses below `docs/`, each with its current address. A section that is not listed has kept its anchor.
-const MOVED: &str = include_str!("manual/moved.txt");
+const MOVED_ADDRESSES: &str = include_str!("manual/moved.txt");
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
@@ -35,14 +35,14 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     };
 
     Router::new()
-        .route("/manual", get(async || Redirect::to(CONTENTS)))
+        .route("/manual", get(async || Redirect::to(CONTENTS_PATH)))
         .route("/llms.txt", get(async |visitor: Visitor| visitor.console.manual.text()))
         .route("/manual/docs/images/{name}", get(image))
         .route("/manual/{*path}", page(show))
 }
 
 async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
-    if let Some(page) = moved(&path) {
+    if let Some(page) = moved_page(&path) {
         return Ok(page);
     }
 
@@ -53,7 +53,7 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
 
     Ok(page.fixed(html! {
         article .manual {
-            p { a href=(CONTENTS) { "All pages of the manual" } }
+            p { a href=(CONTENTS_PATH) { "All pages of the manual" } }
             // Unlike the text of users, this is our own, and may contain HTML.
             (PreEscaped(render(&text)))
         }
@@ -61,9 +61,9 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
 }
 
 /// The links that replace a page. Only the browser knows the anchor, so the console's script picks the link.
-fn moved(path: &str) -> Option<Page> {
+fn moved_page(path: &str) -> Option<Page> {
     let name = path.strip_prefix("docs/")?;
-    let links: Vec<_> = MOVED
+    let links: Vec<_> = MOVED_ADDRESSES
         .lines()
         .filter_map(|line| {
             let (old, new) = line.split_once(' ')?;
@@ -157,10 +157,10 @@ mod tests {
             check("docs/", link);
         }
         check("docs/", crate::pages::account::MANUAL);
-        for line in MOVED.lines() {
+        for line in MOVED_ADDRESSES.lines() {
             check("docs/", line.split_once(' ').unwrap().1);
         }
-        check("", CONTENTS.trim_start_matches("/manual/"));
+        check("", CONTENTS_PATH.trim_start_matches("/manual/"));
     }
 
     fn pages(section: &str) -> impl Iterator<Item = String> {

@@ -39,7 +39,7 @@ const SOURCES: [(&str, &str); 6] = [
 /// The heading of the usual form for an existing application.
 const NEW_CODE: &str = "New code";
 /// The beginning of the fields that answer a recipe's questions.
-const ANSWER: &str = "answer.";
+const ANSWER_FIELD_PREFIX: &str = "answer.";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -221,7 +221,7 @@ fn questions(recipe: &Recipe) -> Markup {
         @for warning in &recipe.warnings { p .whole .note { (capitalized(warning)) "." } }
         input type="hidden" name="recipe" value=(recipe.name);
         @for question in recipe.questions.iter().filter(|question| !question.is_password) {
-            (field(&question.prompt, &format!("{ANSWER}{}", question.name))
+            (field(&question.prompt, &format!("{ANSWER_FIELD_PREFIX}{}", question.name))
                 .value(question.default.as_deref().unwrap_or_default())
                 .required())
         }

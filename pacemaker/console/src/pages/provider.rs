@@ -91,30 +91,30 @@ async fn begin(
 
 async fn start_login(visitor: &Visitor, next: String, approves: Option<u64>) -> PageResult<StartedLogin> {
     let token = session::new_secret().map_err(|error| random_error(&error))?;
-    let (_, login) = provider(visitor).await?;
-    let started = login.begin(&Digest::of(token.reveal().as_bytes())).map_err(|error| refused(&error))?;
+    let (_, login) = connect_to_provider(visitor).await?;
+    let started = login.begin(&Digest::of(token.reveal().as_bytes())).map_err(|error| sign_in_refusal(&error))?;
 
     let pending = PendingLogin { state: started.state, verifier: started.verifier, token, next, approves };
-    let cookie_value = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
+    let cookie_value = serde_urlencoded::to_string(pending).map_err(|error| sign_in_refusal(&error))?;
     Ok(StartedLogin { url: started.url, cookie_value })
 }
 
-async fn provider(visitor: &Visitor) -> PageResult<(ProviderClient, Login)> {
+async fn connect_to_provider(visitor: &Visitor) -> PageResult<(ProviderClient, Login)> {
     // This needs no login, so limit how often the provider is called.
     let _permit = visitor
         .console
         .logins
         .try_acquire()
-        .map_err(|_| refused(&ProviderError("too many users are signing in: try again in a moment".to_owned())))?;
+        .map_err(|_| sign_in_refusal(&ProviderError("too many users are signing in: try again in a moment".to_owned())))?;
 
     let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?;
     let issuer = provider
         .issuer
-        .ok_or_else(|| refused(&ProviderError("this cluster has no provider: sign in with a password".to_owned())))?;
+        .ok_or_else(|| sign_in_refusal(&ProviderError("this cluster has no provider: sign in with a password".to_owned())))?;
 
-    let http = ProviderClient::new(&issuer).map_err(|error| refused(&error))?;
+    let http = ProviderClient::new(&issuer).map_err(|error| sign_in_refusal(&error))?;
     let login = Login {
-        metadata: http.discover(&issuer).await.map_err(|error| refused(&error))?,
+        metadata: http.discover(&issuer).await.map_err(|error| sign_in_refusal(&error))?,
         client: provider.client,
         redirect_uri: format!("{}{CALLBACK_PATH}", visitor.origin()),
     };
@@ -128,7 +128,7 @@ async fn finish(visitor: Visitor, headers: HeaderMap, Query(callback): Query<Cal
         .filter(|pending| pending.state == callback.state);
     let Some(pending) = pending else {
         let reason = "this sign-in was started in another browser, or has expired: sign in again";
-        return refused(&ProviderError(reason.to_owned())).into_response();
+        return sign_in_refusal(&ProviderError(reason.to_owned())).into_response();
     };
 
     match log_in(&visitor, callback, &pending).await {
@@ -143,11 +143,11 @@ async fn finish(visitor: Visitor, headers: HeaderMap, Query(callback): Query<Cal
 async fn log_in(visitor: &Visitor, callback: CallbackQuery, pending: &PendingLogin) -> PageResult<()> {
     let Some(code) = callback.code else {
         let reason = callback.error_description.or(callback.error);
-        return Err(refused(&ProviderError(reason.unwrap_or_default())));
+        return Err(sign_in_refusal(&ProviderError(reason.unwrap_or_default())));
     };
 
-    let (http, login) = provider(visitor).await?;
-    let proof = login.finish(&http, code, &pending.verifier).await.map_err(|error| refused(&error))?;
+    let (http, login) = connect_to_provider(visitor).await?;
+    let proof = login.finish(&http, code, &pending.verifier).await.map_err(|error| sign_in_refusal(&error))?;
     let request = LogInRequest { hash: Digest::of(pending.token.reveal().as_bytes()), proof };
 
     match pending.approves {
@@ -156,6 +156,6 @@ async fn log_in(visitor: &Visitor, callback: CallbackQuery, pending: &PendingLog
     }
 }
 
-fn refused(error: &dyn std::error::Error) -> Refusal {
+fn sign_in_refusal(error: &dyn std::error::Error) -> Refusal {
     Refusal::new(StatusCode::BAD_GATEWAY, "Could not sign in with the provider.", error.to_string())
 }

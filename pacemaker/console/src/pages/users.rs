@@ -244,16 +244,16 @@ async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResp
     })?;
 
     let role = GrantedRole { role, workspace, application };
-    link(&visitor, name, Some(role)).await
+    create_password_link(&visitor, name, Some(role)).await
 }
 
 /// Creates a link with which a user can choose a new password.
 async fn new_link(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormResponse> {
-    link(&visitor, form.name, None).await
+    create_password_link(&visitor, form.name, None).await
 }
 
 /// Creates a link for choosing a password.
-async fn link(visitor: &Visitor, name: UserName, role: Option<GrantedRole>) -> PageResult<FormResponse> {
+async fn create_password_link(visitor: &Visitor, name: UserName, role: Option<GrantedRole>) -> PageResult<FormResponse> {
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
     let request = InviteUser {
         name: name.clone(),

@@ -20,7 +20,7 @@ pub(crate) const COMMITTED_EVERY: u32 = 32;
 /// frame takes the place of the seal anyway.
 const SEAL_AFTER: Duration = Duration::from_millis(20);
 
-/// Writes at the end of the log. Each log has one.
+/// Writes at the end of the log. Each log has a single appender.
 pub(super) struct Appender {
     journal: Journal,
     tail: Arc<Mutex<Tail>>,
@@ -114,7 +114,7 @@ impl Appender {
 
     /// Records what is committed. Otherwise, a restart would have to learn that from the leader.
     pub(super) fn close(&mut self) {
-        let has_committed = self.tail().is_ok_and(|tail| tail.is_commit_new());
+        let has_committed = self.lock_tail().is_ok_and(|tail| tail.is_commit_new());
         if self.failed.is_none() && has_committed {
             self.since_commit = COMMITTED_EVERY;
             match self.commit(&[]) {
@@ -136,7 +136,7 @@ impl Appender {
         self.failed = Some(error.to_string());
     }
 
-    fn tail(&self) -> io::Result<MutexGuard<'_, Tail>> {
+    fn lock_tail(&self) -> io::Result<MutexGuard<'_, Tail>> {
         self.tail.lock().map_err(|_| io::Error::other("something panicked while it held the log's tail"))
     }
 
@@ -146,14 +146,14 @@ impl Appender {
             Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => None,
         });
         let is_due = self.since_commit + 1 >= COMMITTED_EVERY;
-        let committed = if is_due { self.tail()?.commit_within(last_append) } else { None };
+        let committed = if is_due { self.lock_tail()?.commit_within(last_append) } else { None };
         let record = committed.map(|committed| types::encode(&StoredLogId::from(committed))).transpose()?;
 
         let result = self.journal.write(batch, record.as_deref())?;
         if matches!(result, WriteResult::Done) {
             self.since_commit = if is_due { 0 } else { self.since_commit + 1 };
             if let Some(committed) = committed {
-                self.tail()?.commit_is_written(committed);
+                self.lock_tail()?.commit_is_written(committed);
             }
         }
         Ok(result)
@@ -168,7 +168,7 @@ impl Appender {
             match write {
                 Write::Append { write, done, .. } => {
                     if self.failed.is_none()
-                        && let Ok(mut tail) = self.tail()
+                        && let Ok(mut tail) = self.lock_tail()
                     {
                         tail.mark_durable(write);
                     }

@@ -20,7 +20,7 @@
 //!   any data beyond the length in the header, proves that the frame was complete.
 //! - To have such a proof for the last frame, too, an empty frame, the *seal*, is written behind it if nothing else
 //!   follows soon. The seal is not flushed and does not use up a number: the next frame takes its place.
-//! - A disk writes sectors of [`SECTOR`] bytes completely or not at all, and no header spans two sectors. So the
+//! - A disk writes sectors of [`SECTOR_BYTES`] bytes completely or not at all, and no header spans two sectors. So the
 //!   header of a torn frame is either complete, or still what was there before: zeros, or the seal. If the header is
 //!   complete, another sector of the frame was not written, and reads as zeros.
 //!
@@ -38,7 +38,7 @@ pub(super) const HEADER_BYTES: usize = 24;
 /// Frames begin at multiples of this.
 const ALIGNMENT: usize = 8;
 /// How many bytes a disk writes completely or not at all.
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 /// The part of the header that its own checksum covers.
 const CHECKED_BYTES: usize = 16;
 /// How far the number of a frame behind a broken one can be ahead: far more frames than a segment has.
@@ -51,7 +51,7 @@ pub(super) fn length_of(payload: usize) -> usize {
 
 /// The first position from `at` on where a frame may begin, so that its header is within one sector.
 pub(super) fn start_from(at: u64) -> u64 {
-    let sector = SECTOR as u64;
+    let sector = SECTOR_BYTES as u64;
     if sector - at % sector < HEADER_BYTES as u64 { at.next_multiple_of(sector) } else { at }
 }
 
@@ -86,7 +86,7 @@ fn header_checksum(salt: u64, header: &[u8]) -> u32 {
 /// A complete frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
-    /// Its number.
+    /// The frame's number.
     pub(super) number: u64,
     /// The position of its payload, which is empty in a seal.
     pub(super) payload: Range<usize>,
@@ -122,7 +122,7 @@ fn read_at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
     (crc32c::crc32c(payload) == header.check).then_some(Frame { number: header.number, payload: header.payload })
 }
 
-/// What was found in a segment.
+/// The result of scanning a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SegmentScan {
     /// The complete frames from its beginning, without seals.
@@ -182,8 +182,8 @@ fn is_corrupt(salt: u64, bytes: &[u8], at: usize, next: Option<u64>) -> bool {
 
 /// True if a sector between `at` and `end` was not written, other than the one with the header.
 fn has_missing_sector(bytes: &[u8], at: usize, end: usize) -> bool {
-    let second_sector = (at / SECTOR + 1) * SECTOR;
-    (second_sector..end).step_by(SECTOR).any(|start| bytes.get(start..end.min(start + SECTOR)).is_none_or(is_zero))
+    let second_sector = (at / SECTOR_BYTES + 1) * SECTOR_BYTES;
+    (second_sector..end).step_by(SECTOR_BYTES).any(|start| bytes.get(start..end.min(start + SECTOR_BYTES)).is_none_or(is_zero))
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
@@ -217,7 +217,7 @@ mod tests {
             number += 1;
         }
         segment.extend(frame(number, b""));
-        segment.resize((segment.len() + SECTOR).next_multiple_of(SECTOR), 0);
+        segment.resize((segment.len() + SECTOR_BYTES).next_multiple_of(SECTOR_BYTES), 0);
         segment
     }
 
@@ -283,7 +283,7 @@ mod tests {
             let complete = segment(&[b"first", &first, &[7; 2_000]]);
             let from = scan(SALT, &short, Some(5)).end;
             let last = from + length_of(2_000);
-            let sectors: Vec<usize> = (from / SECTOR..=(last - 1) / SECTOR).collect();
+            let sectors: Vec<usize> = (from / SECTOR_BYTES..=(last - 1) / SECTOR_BYTES).collect();
 
             for mask in 0..1_u32 << sectors.len() {
                 // The seal behind the frame was not written yet.
@@ -291,8 +291,8 @@ mod tests {
                 bytes[last..].fill(0);
                 for (bit, sector) in sectors.iter().enumerate() {
                     if mask & 1 << bit == 0 {
-                        let sector = sector * SECTOR..(sector + 1) * SECTOR;
-                        let previous = short.get(sector.clone()).unwrap_or(&[0; SECTOR]);
+                        let sector = sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
+                        let previous = short.get(sector.clone()).unwrap_or(&[0; SECTOR_BYTES]);
                         bytes[sector].copy_from_slice(previous);
                     }
                 }

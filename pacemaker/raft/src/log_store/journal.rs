@@ -26,7 +26,7 @@ pub(crate) struct Lengths {
     pub(crate) others: u64,
 }
 
-/// Writes frames. Each log has one.
+/// Writes frames. Each log has a single journal.
 #[derive(Debug)]
 pub(super) struct Journal {
     pub(super) disk: Arc<Disk>,

@@ -83,9 +83,9 @@ impl EntryLocations {
     /// Fails if the entries of a batch would leave a gap in the log.
     pub(super) fn check(&self, batch: &[Write]) -> io::Result<()> {
         /// The next index if the log is empty.
-        const ANYWHERE: u64 = u64::MAX;
+        const ANY_INDEX: u64 = u64::MAX;
         let mut next = match self.locations.len() as u64 {
-            0 => ANYWHERE,
+            0 => ANY_INDEX,
             count => self.first + count,
         };
 
@@ -100,8 +100,8 @@ impl EntryLocations {
                         next = index + 1;
                     }
                 }
-                Write::Truncate { from } if next != ANYWHERE => next = next.min(*from),
-                Write::Purge { to, .. } if *to >= next => next = ANYWHERE,
+                Write::Truncate { from } if next != ANY_INDEX => next = next.min(*from),
+                Write::Purge { to, .. } if *to >= next => next = ANY_INDEX,
                 Write::Truncate { .. } | Write::Purge { .. } | Write::Vote { .. } => {}
             }
         }

@@ -11,12 +11,12 @@ use bytes::{Buf as _, BufMut as _};
 
 use crate::types::damaged;
 
-const SUMMARY: u8 = 1;
-const ENTRY: u8 = 2;
-const VOTE: u8 = 3;
-const TRUNCATE: u8 = 4;
-const PURGE: u8 = 5;
-const COMMITTED: u8 = 6;
+const SUMMARY_TAG: u8 = 1;
+const ENTRY_TAG: u8 = 2;
+const VOTE_TAG: u8 = 3;
+const TRUNCATE_TAG: u8 = 4;
+const PURGE_TAG: u8 = 5;
+const COMMITTED_TAG: u8 = 6;
 
 /// The state of the log besides its entries. Each field is encoded, or empty if there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,9 +45,9 @@ pub(super) enum Record<'a> {
     },
     /// An entry at the end of the log.
     Entry {
-        /// Its index.
+        /// The entry's index.
         index: u64,
-        /// Its position in the payload.
+        /// The entry's position in the payload.
         range: Range<usize>,
     },
     /// A vote.
@@ -56,9 +56,9 @@ pub(super) enum Record<'a> {
     Truncate(u64),
     /// This entry and all before it were removed.
     Purge {
-        /// Its index.
+        /// The index of the last removed entry.
         to: u64,
-        /// Its log id, encoded.
+        /// The encoded log ID of the last removed entry.
         id: &'a [u8],
     },
     /// This entry, and all before it, are committed.
@@ -73,7 +73,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 pub(super) fn put_summary(out: &mut Vec<u8>, length: u64, summary: &Summary) {
-    out.put_u8(SUMMARY);
+    out.put_u8(SUMMARY_TAG);
     out.put_u64_le(length);
     put_bytes(out, &summary.vote);
     put_bytes(out, &summary.purged);
@@ -87,30 +87,30 @@ pub(super) fn summary_length(summary: &Summary) -> usize {
 
 /// Appends an entry. Returns its position in `out`.
 pub(super) fn put_entry(out: &mut Vec<u8>, index: u64, bytes: &[u8]) -> Range<usize> {
-    out.put_u8(ENTRY);
+    out.put_u8(ENTRY_TAG);
     out.put_u64_le(index);
     put_bytes(out, bytes);
     out.len() - bytes.len()..out.len()
 }
 
 pub(super) fn put_vote(out: &mut Vec<u8>, vote: &[u8]) {
-    out.put_u8(VOTE);
+    out.put_u8(VOTE_TAG);
     put_bytes(out, vote);
 }
 
 pub(super) fn put_truncate(out: &mut Vec<u8>, from: u64) {
-    out.put_u8(TRUNCATE);
+    out.put_u8(TRUNCATE_TAG);
     out.put_u64_le(from);
 }
 
 pub(super) fn put_purge(out: &mut Vec<u8>, to: u64, id: &[u8]) {
-    out.put_u8(PURGE);
+    out.put_u8(PURGE_TAG);
     out.put_u64_le(to);
     put_bytes(out, id);
 }
 
 pub(super) fn put_committed(out: &mut Vec<u8>, id: &[u8]) {
-    out.put_u8(COMMITTED);
+    out.put_u8(COMMITTED_TAG);
     put_bytes(out, id);
 }
 
@@ -119,25 +119,25 @@ pub(super) fn put_committed(out: &mut Vec<u8>, id: &[u8]) {
 pub(super) fn read(payload: &[u8], mut visit: impl FnMut(Record<'_>) -> io::Result<()>) -> io::Result<()> {
     let mut rest = UnreadBytes(payload);
     while !rest.0.is_empty() {
-        let record = match rest.number(|rest| rest.try_get_u8())? {
-            SUMMARY => Record::Summary {
-                length: rest.number(|rest| rest.try_get_u64_le())?,
+        let record = match rest.read_number(|rest| rest.try_get_u8())? {
+            SUMMARY_TAG => Record::Summary {
+                length: rest.read_number(|rest| rest.try_get_u64_le())?,
                 summary: Summary {
-                    vote: rest.bytes()?.to_vec(),
-                    purged: rest.bytes()?.to_vec(),
-                    committed: rest.bytes()?.to_vec(),
+                    vote: rest.read_bytes()?.to_vec(),
+                    purged: rest.read_bytes()?.to_vec(),
+                    committed: rest.read_bytes()?.to_vec(),
                 },
             },
-            ENTRY => {
-                let index = rest.number(|rest| rest.try_get_u64_le())?;
-                let length = rest.bytes()?.len();
+            ENTRY_TAG => {
+                let index = rest.read_number(|rest| rest.try_get_u64_le())?;
+                let length = rest.read_bytes()?.len();
                 let end = payload.len() - rest.0.len();
                 Record::Entry { index, range: end - length..end }
             }
-            VOTE => Record::Vote(rest.bytes()?),
-            TRUNCATE => Record::Truncate(rest.number(|rest| rest.try_get_u64_le())?),
-            PURGE => Record::Purge { to: rest.number(|rest| rest.try_get_u64_le())?, id: rest.bytes()? },
-            COMMITTED => Record::Committed(rest.bytes()?),
+            VOTE_TAG => Record::Vote(rest.read_bytes()?),
+            TRUNCATE_TAG => Record::Truncate(rest.read_number(|rest| rest.try_get_u64_le())?),
+            PURGE_TAG => Record::Purge { to: rest.read_number(|rest| rest.try_get_u64_le())?, id: rest.read_bytes()? },
+            COMMITTED_TAG => Record::Committed(rest.read_bytes()?),
             record_type => return Err(damaged(UnknownRecord(record_type))),
         };
         visit(record)?;
@@ -149,12 +149,12 @@ pub(super) fn read(payload: &[u8], mut visit: impl FnMut(Record<'_>) -> io::Resu
 struct UnreadBytes<'a>(&'a [u8]);
 
 impl<'a> UnreadBytes<'a> {
-    fn number<T>(&mut self, take: impl FnOnce(&mut &'a [u8]) -> Result<T, bytes::TryGetError>) -> io::Result<T> {
+    fn read_number<T>(&mut self, take: impl FnOnce(&mut &'a [u8]) -> Result<T, bytes::TryGetError>) -> io::Result<T> {
         take(&mut self.0).map_err(damaged)
     }
 
-    fn bytes(&mut self) -> io::Result<&'a [u8]> {
-        let length = self.number(|rest| rest.try_get_u32_le())?;
+    fn read_bytes(&mut self) -> io::Result<&'a [u8]> {
+        let length = self.read_number(|rest| rest.try_get_u32_le())?;
         let length = usize::try_from(length).map_err(damaged)?;
         let (bytes, rest) = self.0.split_at_checked(length).ok_or_else(|| damaged("a record is cut off"))?;
         self.0 = rest;

@@ -21,23 +21,23 @@ pub(crate) enum OpenError {
     /// Another process has the log open.
     #[error("the log {} is in use by another process: only one can use a data directory", path.display())]
     Busy {
-        /// Its directory.
+        /// The log's directory.
         path: PathBuf,
     },
     /// The log's content cannot be right.
     #[error("the log {} is damaged, so this pacemaker cannot vote: if others vote, remove its node from the cluster \
          and let the machine join again; otherwise, restore the data directory from a backup", path.display())]
     Damaged {
-        /// Its directory.
+        /// The log's directory.
         path: PathBuf,
-        /// What was found.
+        /// The damage that was found.
         source: io::Error,
     },
     /// The log is intact, but has records that this version of `pm` does not know.
     #[error("the log {} was written by a newer version of pm, and this version cannot read it: \
          install the newer pm again, and keep the data directory as it is", path.display())]
     Newer {
-        /// Its directory.
+        /// The log's directory.
         path: PathBuf,
         /// The part that this version does not know.
         source: io::Error,
@@ -46,7 +46,7 @@ pub(crate) enum OpenError {
     #[error("the log {} has format `{found}`, but this version of pm reads format `{FORMAT_VERSION}`: \
          start the version that wrote it", path.display())]
     Format {
-        /// Its directory.
+        /// The log's directory.
         path: PathBuf,
         /// The format that it has.
         found: String,
@@ -54,7 +54,7 @@ pub(crate) enum OpenError {
     /// The log could not be read or written.
     #[error("could not open the log {}", path.display())]
     Io {
-        /// Its directory.
+        /// The log's directory.
         path: PathBuf,
         /// The cause.
         source: io::Error,
@@ -270,7 +270,7 @@ impl Replay {
         if is_clean {
             bytes.truncate(end);
         } else {
-            // Nothing torn may ever be mistaken for a part of what replaces it.
+            // Zero the remains of a torn write, so that they are never mistaken for part of a later write.
             bytes[end..].fill(0);
         }
         disk.segments().write(number, 0, &bytes)?;

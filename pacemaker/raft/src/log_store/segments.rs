@@ -22,15 +22,15 @@ use std::time::{Duration, Instant};
 
 use host::{create_private_directory, free_bytes, sync_directory};
 
-use super::{LENGTHS, OpenError};
+use super::{SEGMENT_LENGTHS, OpenError};
 use crate::types::damaged;
 
 /// The format of the log that this version of `pm` reads and writes. Format 1 was a redb database.
 pub(super) const FORMAT_VERSION: &str = "2";
-const FORMAT: &str = "format";
-const SPARE: &str = "spare";
-const PARTIAL: &str = "spare.new";
-const SUFFIX: &str = ".log";
+const FORMAT_FILE: &str = "format";
+const SPARE_FILE: &str = "spare";
+const PARTIAL_SPARE_FILE: &str = "spare.new";
+const SEGMENT_SUFFIX: &str = ".log";
 /// How many bytes of zeros to write at once.
 const ZEROS_BYTES: usize = 256 * 1024;
 /// How long to wait for a process that is about to end to release the log.
@@ -109,7 +109,7 @@ impl Directory {
         let spare = prepare(path).map_err(io_error)?;
 
         let damage_error = |source| OpenError::Damaged { path: path.to_owned(), source };
-        let text = match fs::read_to_string(path.join(FORMAT)) {
+        let text = match fs::read_to_string(path.join(FORMAT_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(damage_error(damaged("the file with its format is missing")));
             }
@@ -175,7 +175,7 @@ impl Segments for Directory {
         let mut numbers = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let file = entry?.file_name();
-            let number = file.to_str().and_then(|file| file.strip_suffix(SUFFIX));
+            let number = file.to_str().and_then(|file| file.strip_suffix(SEGMENT_SUFFIX));
             // Other files are not part of the log.
             numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
         }
@@ -192,9 +192,9 @@ impl Segments for Directory {
     }
 
     fn allocate(&self, number: u64, length: u64) -> io::Result<()> {
-        let spare = self.path.join(SPARE);
+        let spare = self.path.join(SPARE_FILE);
         if !self.take_spare(length) {
-            fill(&spare, length)?;
+            create_zeroed_file(&spare, length)?;
         }
         fs::rename(spare, self.segment(number))?;
         sync_directory(&self.path)
@@ -202,7 +202,7 @@ impl Segments for Directory {
 
     fn prepare(&self, length: u64) {
         let mut spare = self.spare.lock().expect("nothing panics while holding this lock");
-        let path = self.path.join(SPARE);
+        let path = self.path.join(SPARE_FILE);
         let is_full = || free_bytes(&self.path).is_some_and(|free| free <= length);
         if spare.as_ref().is_some_and(|spare| spare.is_available(&path)) || is_full() {
             return;
@@ -224,7 +224,7 @@ impl Segments for Directory {
     }
 
     fn spare(&self) -> u64 {
-        fs::metadata(self.path.join(SPARE)).map_or(0, |spare| spare.len())
+        fs::metadata(self.path.join(SPARE_FILE)).map_or(0, |spare| spare.len())
     }
 
     fn write(&self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -244,17 +244,17 @@ impl Segments for Directory {
 }
 
 fn name(number: u64) -> String {
-    format!("{number:010}{SUFFIX}")
+    format!("{number:010}{SEGMENT_SUFFIX}")
 }
 
 /// Makes durable what a killed process may have left in memory, and removes what it left half done. Returns the spare
 /// segment if that is complete, because a full disk may have no room for another.
 fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
-    let spare = path.join(SPARE);
+    let spare = path.join(SPARE_FILE);
     let length = fs::metadata(&spare).map_or(0, |spare| spare.len());
-    let is_full_size = length == LENGTHS.others;
+    let is_full_size = length == SEGMENT_LENGTHS.others;
 
-    let mut leftovers = vec![path.join(PARTIAL)];
+    let mut leftovers = vec![path.join(PARTIAL_SPARE_FILE)];
     if is_full_size {
         File::open(&spare)?.sync_all()?;
     } else {
@@ -269,10 +269,10 @@ fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
     Ok(is_full_size.then_some(SpareSegment { length, creation: None }))
 }
 
-/// Creates a spare segment. Under its name, it is either complete or missing.
+/// Creates a spare segment. The file gets its final name only when it is complete.
 fn create_spare(path: &Path, length: u64) -> io::Result<()> {
-    let partial = path.with_file_name(PARTIAL);
-    fill(&partial, length)?;
+    let partial = path.with_file_name(PARTIAL_SPARE_FILE);
+    create_zeroed_file(&partial, length)?;
     fs::rename(partial, path)
 }
 
@@ -305,18 +305,18 @@ fn create(path: &Path, length: u64) -> io::Result<()> {
 
     let mut salt = [0; 8];
     getrandom::fill(&mut salt).map_err(io::Error::other)?;
-    let mut format = File::create(temporary.join(FORMAT))?;
+    let mut format = File::create(temporary.join(FORMAT_FILE))?;
     format.write_all(format_text(u64::from_le_bytes(salt)).as_bytes())?;
     format.sync_all()?;
 
-    fill(&temporary.join(name(1)), length)?;
+    create_zeroed_file(&temporary.join(name(1)), length)?;
     sync_directory(&temporary)?;
     fs::rename(&temporary, path)?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
 /// Creates a flushed file of zeros. If that fails, it removes the file, so that nothing takes up room.
-fn fill(path: &Path, length: u64) -> io::Result<()> {
+fn create_zeroed_file(path: &Path, length: u64) -> io::Result<()> {
     let filled = write_zeros(path, length);
     if filled.is_err()
         && let Err(error) = fs::remove_file(path)
@@ -367,7 +367,7 @@ mod tests {
 
         directory.prepare(8_192);
         directory.allocate(2, 8_192).unwrap();
-        assert!(!path.join(SPARE).exists());
+        assert!(!path.join(SPARE_FILE).exists());
         directory.prepare(8_192);
         directory.allocate(3, 4_096).unwrap();
 
@@ -392,25 +392,25 @@ mod tests {
         let path = parent.path().join("raft");
         let partial = path.with_extension("new");
         fs::create_dir(&partial).unwrap();
-        fs::write(partial.join(FORMAT), "").unwrap();
+        fs::write(partial.join(FORMAT_FILE), "").unwrap();
 
         let (directory, salt) = Directory::open(&path, 4_096).unwrap();
         assert!(!partial.exists());
         drop(directory);
-        fs::write(path.join(SPARE), "zeros").unwrap();
+        fs::write(path.join(SPARE_FILE), "zeros").unwrap();
         fs::write(path.join("notes.log"), "of an administrator").unwrap();
 
         let (directory, reopened_salt) = Directory::open(&path, 4_096).unwrap();
         assert_eq!(reopened_salt, salt);
-        assert!(!path.join(SPARE).exists());
+        assert!(!path.join(SPARE_FILE).exists());
         assert_eq!(directory.numbers().unwrap(), [1]);
         drop(directory);
 
         // A complete spare segment is kept, because there may be no room for another.
-        fs::write(path.join(SPARE), vec![0; 8 << 20]).unwrap();
+        fs::write(path.join(SPARE_FILE), vec![0; 8 << 20]).unwrap();
         let (directory, _) = Directory::open(&path, 4_096).unwrap();
         assert_eq!(directory.spare(), 8 << 20);
         directory.allocate(2, 8 << 20).unwrap();
-        assert!(!path.join(SPARE).exists());
+        assert!(!path.join(SPARE_FILE).exists());
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Tail {
     bytes: usize,
     /// The size of the encoded records that are kept with entries.
     record_bytes: usize,
-    /// No entry before this index has its encoded record with it.
+    /// Encoded records are kept only for entries from this index on.
     first_record: u64,
     /// Counts appends.
     write: u64,
@@ -33,7 +33,7 @@ pub(super) struct Tail {
     durable_write: u64,
 }
 
-/// What is known to be committed. It is written to the disk a little later.
+/// The last entry that is known to be committed. The commit is written to the disk a little later.
 #[derive(Debug, Default)]
 struct Commit {
     entry: Option<LogId>,
@@ -84,8 +84,8 @@ impl Tail {
         self.committed.is_new
     }
 
-    /// What is committed but not recorded on disk, provided that its entry is on disk once the appends up to `write`
-    /// are. A log must never say that an entry is committed which it lacks.
+    /// The commit that is not recorded on disk yet, provided that the appends up to `write` include its entry. A log
+    /// must never record the commit of an entry that it lacks.
     pub(super) fn commit_within(&self, write: Option<u64>) -> Option<LogId> {
         let reached = write.unwrap_or(self.durable_write);
         if !self.committed.is_new || self.committed.write > reached {

@@ -29,11 +29,11 @@ impl Wake for Unpark {
     }
 }
 
-/// Writes what waits. It runs on a thread; in a simulation, it is a task.
+/// Carries out the queued writes. The writer runs on a thread; in a simulation, it is a task.
 pub(crate) struct Writer {
     appender: Appender,
     waiting: mpsc::Receiver<Write>,
-    /// What goes into the next frame.
+    /// The writes that go into the next frame.
     batch: Vec<Write>,
 }
 

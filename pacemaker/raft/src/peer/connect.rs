@@ -57,7 +57,7 @@ pub(super) type Stream = TokioIo<hyper::upgrade::Upgraded>;
 /// How this pacemaker identifies itself to its peers.
 #[derive(Clone)]
 pub struct Credentials {
-    /// Its number.
+    /// This pacemaker's member number.
     pub member: u64,
     /// Created with its log. A new log has another incarnation.
     pub incarnation: String,
@@ -103,11 +103,11 @@ impl Credentials {
 /// How a peer identifies itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
-    /// Its number.
+    /// The peer's member number.
     pub member: u64,
     /// The number of the pacemaker that it wants to reach.
     pub target: Option<u64>,
-    /// Its cluster.
+    /// The ID of the peer's cluster, if known.
     pub cluster: Option<String>,
     /// The incarnation of its log.
     pub incarnation: String,
@@ -217,7 +217,7 @@ async fn upgrade(
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(ConnectError::Handshake)?;
     let driver = host::spawn(connection.with_upgrades());
 
-    let request = request(credentials, target, address)?;
+    let request = build_upgrade_request(credentials, target, address)?;
     let response = match sender.send_request(request).await {
         Ok(response) => response,
         Err(error) => {
@@ -250,7 +250,7 @@ async fn upgrade(
     Ok((TokioIo::new(upgraded), hello))
 }
 
-fn request(credentials: &Credentials, target: u64, address: &str) -> Result<Request<Empty>, ConnectError> {
+fn build_upgrade_request(credentials: &Credentials, target: u64, address: &str) -> Result<Request<Empty>, ConnectError> {
     let mut request = Request::new(Empty);
     *request.method_mut() = Method::GET;
     *request.uri_mut() = http::Uri::from_static(common::api::cluster::PEER.path);

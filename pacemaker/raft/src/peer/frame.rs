@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The version of the layout. A frame of any other version ends the connection.
-const VERSION: u8 = 1;
+const LAYOUT_VERSION: u8 = 1;
 /// Length, version, number.
 const HEADER_BYTES: usize = 4 + 1 + 8;
 /// The largest frame. A node's report may have 32 MiB, a batch of entries less.
@@ -40,7 +40,7 @@ pub fn coalesce(first: Bytes, mut next: impl FnMut() -> Option<Bytes>) -> Bytes 
 pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) -> io::Result<()> {
     let start = buffer.len();
     buffer.put_u32(0);
-    buffer.put_u8(VERSION);
+    buffer.put_u8(LAYOUT_VERSION);
     buffer.put_u64(number);
     crate::encoding::write_named(body, &mut buffer.writer())?;
 
@@ -82,9 +82,9 @@ fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
         return Err(invalid_data(format!("{length} bytes is not a valid length for a frame")));
     }
     if let Some(version) = buffer.get(4)
-        && *version != VERSION
+        && *version != LAYOUT_VERSION
     {
-        return Err(invalid_data(format!("a frame has version {version} instead of {VERSION}")));
+        return Err(invalid_data(format!("a frame has version {version} instead of {LAYOUT_VERSION}")));
     }
 
     if buffer.len() < 4 + length {

@@ -33,7 +33,7 @@ pub struct Group {
 /// A pacemaker of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its number, which is its node's.
+    /// The member's number, which is also the number of its node.
     pub number: u64,
     /// `host:port` of its API.
     pub address: String,

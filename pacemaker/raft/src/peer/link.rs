@@ -46,7 +46,7 @@ pub enum CallError {
     TimedOut(u64),
 }
 
-/// What a link is for. Large messages never delay messages that must be quick.
+/// The kind of traffic on a link. Separate lanes keep large messages from delaying urgent messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Votes, heartbeats, forwarded requests.

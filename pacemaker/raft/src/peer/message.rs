@@ -64,7 +64,7 @@ pub enum PeerResponse {
     Proposed {
         /// The index of its log entry.
         index: u64,
-        /// What `apply` returned.
+        /// The result of `apply`.
         outcome: Result<Outcome, Rejection>,
     },
     /// To [`Request::ReadIndex`].
@@ -104,10 +104,10 @@ pub struct MemberStatus {
     /// Nodes that told it that their clocks differ from the leader's, and by how many milliseconds.
     #[serde(default)]
     pub differing_clocks: BTreeMap<NodeId, i64>,
-    /// The members that it has not reached for a while; none if its program does not report them.
+    /// The members that the pacemaker has not reached for a while; `None` if its `pm` does not report them.
     #[serde(default)]
     pub unreached: Option<BTreeSet<u64>>,
-    /// The term in which it leads a majority, if it does.
+    /// The term in which the pacemaker leads a majority; `None` if it does not lead a majority.
     #[serde(default)]
     pub leads_in: Option<u64>,
     /// The usage of the disk with its packages.

@@ -14,7 +14,7 @@ use crate::simulation::random::Random;
 use crate::simulation::runtime::Process;
 
 /// How many bytes a disk writes completely or not at all.
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
 /// A cloneable handle to the disk of a machine. The disk outlives the machine's processes.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ struct Inner {
     failing_flush: Option<FailingFlush>,
     /// True if there is no room for new segments.
     is_full: bool,
-    flushes: u64,
+    flush_count: u64,
 }
 
 /// A flush that is planned to fail.
@@ -47,15 +47,15 @@ struct FailingFlush {
 /// A file of a fixed length.
 #[derive(Debug)]
 struct Segment {
-    /// What a reader sees.
+    /// The bytes that a reader sees.
     cached: Vec<u8>,
-    /// What is left after a power failure.
+    /// The bytes that survive a power failure.
     flushed: Vec<u8>,
     /// The sectors in which the two may differ.
     dirty: BTreeSet<usize>,
 }
 
-/// What goes wrong during a flush.
+/// A fault during a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// One flush fails, and the next succeeds. From then on, data that was not flushed reads as it is on disk.
@@ -107,7 +107,7 @@ impl Disk {
     /// Makes a flush fail, after `after` other flushes.
     pub(crate) fn fail(&self, after: u64, mode: Failure) {
         let mut inner = self.inner();
-        inner.failing_flush = Some(FailingFlush { number: inner.flushes + after, mode });
+        inner.failing_flush = Some(FailingFlush { number: inner.flush_count + after, mode });
     }
 
     /// Leaves no room for new segments.
@@ -140,7 +140,7 @@ impl Disk {
         let bit = 1 << self.random.within(0..8);
         if let Some(segment) = inner.segments.get_mut(&number) {
             segment.cached[at] ^= bit;
-            segment.dirty.insert(at / SECTOR);
+            segment.dirty.insert(at / SECTOR_BYTES);
             segment.flush();
         }
     }
@@ -186,8 +186,8 @@ impl Segment {
 
     /// Writes one sector to the disk.
     fn persist(&mut self, sector: usize) {
-        let start = sector * SECTOR;
-        let end = (start + SECTOR).min(self.cached.len());
+        let start = sector * SECTOR_BYTES;
+        let end = (start + SECTOR_BYTES).min(self.cached.len());
         self.flushed[start..end].copy_from_slice(&self.cached[start..end]);
     }
 
@@ -212,7 +212,7 @@ impl Handle {
     }
 }
 
-fn range(offset: u64, length: usize) -> io::Result<Range<usize>> {
+fn byte_range(offset: u64, length: usize) -> io::Result<Range<usize>> {
     let start = usize::try_from(offset).map_err(io::Error::other)?;
     Ok(start..start + length)
 }
@@ -229,7 +229,7 @@ impl Segments for Handle {
     fn read_at(&self, number: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let mut inner = self.inner()?;
         let segment = inner.segment(number)?;
-        let bytes = segment.cached.get(range(offset, out.len())?);
+        let bytes = segment.cached.get(byte_range(offset, out.len())?);
         out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -249,8 +249,8 @@ impl Segments for Handle {
 
     fn write(&self, number: u64, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut inner = self.inner()?;
-        let range = range(offset, data.len())?;
-        let sectors = range.start / SECTOR..=range.end.saturating_sub(1) / SECTOR;
+        let range = byte_range(offset, data.len())?;
+        let sectors = range.start / SECTOR_BYTES..=range.end.saturating_sub(1) / SECTOR_BYTES;
         let segment = inner.segment(number)?;
         segment.cached.get_mut(range).ok_or(io::ErrorKind::UnexpectedEof)?.copy_from_slice(data);
         segment.dirty.extend(sectors);
@@ -259,9 +259,9 @@ impl Segments for Handle {
 
     fn flush(&self, number: u64) -> io::Result<()> {
         let mut inner = self.inner()?;
-        inner.flushes += 1;
-        let flushes = inner.flushes;
-        let Some(FailingFlush { mode, .. }) = inner.failing_flush.filter(|failing| failing.number <= flushes) else {
+        inner.flush_count += 1;
+        let flush_count = inner.flush_count;
+        let Some(FailingFlush { mode, .. }) = inner.failing_flush.filter(|failing| failing.number <= flush_count) else {
             inner.segment(number)?.flush();
             return Ok(());
         };

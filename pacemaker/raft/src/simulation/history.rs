@@ -22,7 +22,7 @@ pub(crate) struct Operation {
     pub(crate) started: u64,
     /// In milliseconds since the run began.
     pub(crate) ended: u64,
-    /// Its result.
+    /// The result of the operation.
     pub(crate) outcome: OpOutcome,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Operation {
 pub(crate) enum OpOutcome {
     /// A workspace was created.
     Write {
-        /// Its idempotency key.
+        /// The idempotency key of the write.
         key: String,
         /// The outcome that the client got.
         outcome: Outcome,

@@ -32,7 +32,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, CheckedMachine>;
 /// Entries between two snapshots: few, so that a short run makes many snapshots.
 const SNAPSHOT_EVERY: u64 = 60;
 /// The lengths of the log's segments: short, for the same reason.
-const LENGTHS: SegmentLengths = SegmentLengths { first: 4_096, others: 8_192 };
+const SEGMENT_LENGTHS: SegmentLengths = SegmentLengths { first: 4_096, others: 8_192 };
 /// The wall clock at the beginning of a run.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
@@ -93,7 +93,7 @@ impl Machine {
         machine
     }
 
-    /// The process, while there is one.
+    /// The machine's process, if it is running.
     pub(crate) fn running(&self) -> Option<Running> {
         self.slot().as_ref().filter(|running| !running.process.is_dead()).cloned()
     }
@@ -129,7 +129,7 @@ impl Machine {
         self.max_flush_ms.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// Starts a process, unless there is one. Returns true if it runs.
+    /// Starts the machine's process, unless it is already running. Returns true if the process runs.
     pub(crate) async fn start(self: &Arc<Self>) -> bool {
         if self.running().is_some() {
             return true;
@@ -170,9 +170,9 @@ impl Machine {
         let disk = self.disk.open(process);
         if !self.had_log.swap(true, Ordering::Relaxed) {
             // In reality, the first segment is complete before the log has its name.
-            disk.allocate(1, LENGTHS.first).map_err(|error| error.to_string())?;
+            disk.allocate(1, SEGMENT_LENGTHS.first).map_err(|error| error.to_string())?;
         }
-        let (mut log, writer) = LogStore::simulated(disk, LENGTHS, &metrics).map_err(|error| {
+        let (mut log, writer) = LogStore::simulated(disk, SEGMENT_LENGTHS, &metrics).map_err(|error| {
             let source = error.source().map(ToString::to_string);
             format!("{error} ({})", source.unwrap_or_default())
         })?;

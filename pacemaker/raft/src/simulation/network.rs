@@ -215,7 +215,7 @@ fn rpc_error(error: Lost) -> RPCError<TypeConfig> {
     }
 }
 
-fn failed<E: std::error::Error>(error: E) -> RPCError<TypeConfig> {
+fn network_error<E: std::error::Error>(error: E) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::new(&io::Error::other(error.to_string())))
 }
 
@@ -274,7 +274,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             .await;
 
         self.trace(format_args!("append {count} {answer:?}"));
-        let answer = answer.map_err(rpc_error)?.map_err(failed)?;
+        let answer = answer.map_err(rpc_error)?.map_err(network_error)?;
         if answer.is_ok() {
             self.network.checker.on_promised(self.target(), vote, last);
         }
@@ -301,7 +301,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             self.network.call(self.link, option.soft_ttl(), move |running| async move { ask(running).await }).await;
 
         self.trace(format_args!("vote {vote} {answer:?}"));
-        let answer = answer.map_err(rpc_error)?.map_err(failed)?;
+        let answer = answer.map_err(rpc_error)?.map_err(network_error)?;
         if answer.vote_granted {
             self.network.checker.on_promised(self.target(), vote, None);
         }
@@ -318,7 +318,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             .call(self.link, option.soft_ttl(), move |running| async move { running.raft.pre_vote(request).await })
             .await;
         self.trace(format_args!("pre-vote {answer:?}"));
-        answer.map_err(rpc_error)?.map_err(failed)
+        answer.map_err(rpc_error)?.map_err(network_error)
     }
 
     async fn full_snapshot(
@@ -353,6 +353,6 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             })
             .await;
         self.trace(format_args!("transfer {answer:?}"));
-        answer.map_err(rpc_error)?.map_err(failed)
+        answer.map_err(rpc_error)?.map_err(network_error)
     }
 }

@@ -67,7 +67,7 @@ impl Scenario {
         Self::Mix,
     ];
 
-    /// Its name in the environment variable.
+    /// The story's name in the environment variable.
     pub(crate) fn name(self) -> String {
         format!("{self:?}")
     }
@@ -100,7 +100,7 @@ impl Scenario {
     fn machines(self, seed: u64) -> u64 {
         match self {
             Self::Members => 1,
-            // Two that cannot reach each other, and one between them.
+            // Two machines that cannot reach each other, and a third that reaches both.
             Self::Bridge => 3,
             Self::KillLeader
             | Self::KillAll

@@ -9,15 +9,15 @@ use super::stories::Scenario;
 use super::world::Verdict;
 
 /// Select the story and the seed.
-const STORY: &str = "PAASMAKER_SIMULATION_STORY";
-const SEED: &str = "PAASMAKER_SIMULATION_SEED";
+const STORY_VARIABLE: &str = "PAASMAKER_SIMULATION_STORY";
+const SEED_VARIABLE: &str = "PAASMAKER_SIMULATION_SEED";
 /// Prints the whole trace if it is set.
-const TRACE: &str = "PAASMAKER_SIMULATION_TRACE";
+const TRACE_VARIABLE: &str = "PAASMAKER_SIMULATION_TRACE";
 
 /// The test that plays the selected story.
 const RUNNER_TEST: &str = "simulation::tests::single_seed_passes";
 /// The beginning of the line with the result of a run.
-const SUMMARY: &str = "story ";
+const SUMMARY_PREFIX: &str = "story ";
 
 #[test]
 fn killed_leader_loses_nothing_in_simulation() {
@@ -111,15 +111,15 @@ fn same_seed_gives_the_same_trace() {
 /// The other tests run this test for each of their seeds. On its own, it plays a seed that they leave out.
 #[test]
 fn single_seed_passes() {
-    let story = std::env::var(STORY).unwrap_or_else(|_| Scenario::KillLeader.name());
-    let seed = std::env::var(SEED).unwrap_or_else(|_| "0".to_owned());
+    let story = std::env::var(STORY_VARIABLE).unwrap_or_else(|_| Scenario::KillLeader.name());
+    let seed = std::env::var(SEED_VARIABLE).unwrap_or_else(|_| "0".to_owned());
     let story =
         Scenario::ALL.into_iter().find(|scenario| scenario.name() == story).expect("the variable names a story");
     let seed: u64 = seed.parse().expect("the seed is a number");
 
-    let verdict = run(story, seed, std::env::var(TRACE).is_ok());
+    let verdict = run(story, seed, std::env::var(TRACE_VARIABLE).is_ok());
 
-    eprintln!("{SUMMARY}{}", verdict.summary);
+    eprintln!("{SUMMARY_PREFIX}{}", verdict.summary);
     for violation in &verdict.violations {
         eprintln!("wrong: {violation}");
     }
@@ -157,13 +157,13 @@ fn run_in_process(story: Scenario, seed: u64) -> Result<String, String> {
     let executable = std::env::current_exe().map_err(|error| error.to_string())?;
     let output = Command::new(executable)
         .args([RUNNER_TEST, "--exact", "--nocapture"])
-        .env(STORY, story.name())
-        .env(SEED, seed.to_string())
+        .env(STORY_VARIABLE, story.name())
+        .env(SEED_VARIABLE, seed.to_string())
         .output()
         .map_err(|error| error.to_string())?;
 
     let text = String::from_utf8_lossy(&output.stderr);
-    let summary = text.lines().find(|line| line.starts_with(SUMMARY));
+    let summary = text.lines().find(|line| line.starts_with(SUMMARY_PREFIX));
     match summary {
         Some(summary) if output.status.success() => Ok(summary.to_owned()),
         _ => {
@@ -171,7 +171,7 @@ fn run_in_process(story: Scenario, seed: u64) -> Result<String, String> {
             last_lines.reverse();
             Err(format!(
                 "{story:?} with seed {seed}:\n{}\n\
-                 to repeat it: {STORY}={} {SEED}={seed} {TRACE}=1 cargo test -p pacemaker-raft --lib {RUNNER_TEST} -- \
+                 to repeat it: {STORY_VARIABLE}={} {SEED_VARIABLE}={seed} {TRACE_VARIABLE}=1 cargo test -p pacemaker-raft --lib {RUNNER_TEST} -- \
                  --exact --nocapture\n",
                 last_lines.join("\n"),
                 story.name(),

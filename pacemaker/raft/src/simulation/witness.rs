@@ -47,18 +47,18 @@ struct Inner {
     applied: BTreeMap<u64, u64>,
 }
 
-/// What a machine has told others, and must not forget.
+/// The vote and the log position that a machine has confirmed to others, and must not forget.
 #[derive(Clone, Copy, Debug, Default)]
 struct Promise {
-    /// Its highest vote.
+    /// The machine's highest vote.
     vote: Option<Vote>,
     /// The last entry that it confirmed to a leader, with the leader's vote.
     log: Option<(Vote, LogId)>,
 }
 
-/// What a checker has seen.
+/// The violations and the trace that a checker has recorded.
 pub(crate) struct Observations {
-    /// What went wrong.
+    /// A description of each violation.
     pub(crate) violations: Vec<String>,
     /// The number of lines in the trace.
     pub(crate) lines: u64,
@@ -219,7 +219,7 @@ impl Checker {
         self.inner().leaders.len()
     }
 
-    /// What went wrong, the number of lines, and the hash of the trace.
+    /// The violations, and the line count and hash of the trace.
     pub(crate) fn verdict(&self) -> Observations {
         let inner = self.inner();
         Observations { violations: inner.violations.clone(), lines: inner.lines, trace_hash: inner.trace.0 }

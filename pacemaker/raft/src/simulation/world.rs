@@ -30,7 +30,7 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a change of the members may take, whatever is killed meanwhile.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for one request.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -49,7 +49,7 @@ pub(crate) struct World {
 /// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Verdict {
-    /// What went wrong; empty if nothing did.
+    /// A description of each violation; empty if the run passed.
     pub(crate) violations: Vec<String>,
     /// Always the same for the same seed.
     pub(crate) summary: String,
@@ -205,7 +205,7 @@ impl World {
 
     /// Tries these machines in turn until one has written `command`; `None` if that takes longer than `limit`.
     async fn write_within(&self, ids: &[u64], limit: Duration, command: &Command) -> Option<Written> {
-        let timeout = TIMEOUT.max(limit / 3);
+        let timeout = REQUEST_TIMEOUT.max(limit / 3);
         let tries = async {
             loop {
                 for &id in ids {
@@ -242,7 +242,7 @@ impl World {
         self.checker.record(format_args!("{leader} hands over to {to}"));
         let result =
             self.network
-                .call((CLIENTS, leader), TIMEOUT, move |running| async move {
+                .call((CLIENTS, leader), REQUEST_TIMEOUT, move |running| async move {
                     running.raft.trigger().transfer_leader(to).await
                 })
                 .await;
@@ -257,7 +257,7 @@ impl World {
                 let wanted: BTreeSet<u64> = voters.iter().copied().collect();
                 let result = self
                     .network
-                    .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| change(running.raft, wanted))
+                    .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| change_voters(running.raft, wanted))
                     .await;
                 self.checker.record(format_args!("{leader} makes {voters:?} the voters: {result:?}"));
                 if matches!(result, Ok(Ok(()))) {
@@ -359,7 +359,7 @@ fn member_node(id: u64) -> MemberNode {
     MemberNode { address: id.to_string(), incarnation: String::new() }
 }
 
-async fn change(raft: Raft, voters: BTreeSet<u64>) -> Result<(), String> {
+async fn change_voters(raft: Raft, voters: BTreeSet<u64>) -> Result<(), String> {
     for &id in &voters {
         raft.add_learner(id, member_node(id), true).await.map_err(|error| error.to_string())?;
     }

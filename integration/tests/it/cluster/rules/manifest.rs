@@ -95,7 +95,7 @@ async fn visitor_stays_with_an_instance(shop: &Shop) -> Result<()> {
     Ok(())
 }
 
-async fn limits(shop: &Shop, router: u8) -> Result<()> {
+async fn check_limits(shop: &Shop, router: u8) -> Result<()> {
     // A TCP connection has used the first of the four requests that the limit allows.
     for expected in [200, 200, 200, 429] {
         assert_eq!(shop.cluster.get(router, "shop", "/git").await?.status, expected);
@@ -126,7 +126,7 @@ async fn limits(shop: &Shop, router: u8) -> Result<()> {
     Ok(())
 }
 
-async fn compression(shop: &Shop, router: u8) -> Result<()> {
+async fn check_compression(shop: &Shop, router: u8) -> Result<()> {
     let get = |path| shop.get(router, path).header("accept-encoding", "br, gzip");
     let text = "words ".repeat(20_000).into_bytes();
     let response = get("/text").send().await?;
@@ -203,8 +203,8 @@ mod gate {
         for router in ROUTERS {
             paths_and_redirects(&shop, router).await?;
             other_protocols(&shop, router, &root).await?;
-            limits(&shop, router).await?;
-            compression(&shop, router).await?;
+            check_limits(&shop, router).await?;
+            check_compression(&shop, router).await?;
         }
 
         shop.pm("access allow shop ::1").await?;

@@ -54,7 +54,7 @@ impl Shop {
         cluster.deploy(&application).await?;
 
         let shop = Self { cluster, history, faults: Faults::default() };
-        shop.counts().await?;
+        shop.wait_for_new_writes().await?;
         Ok(shop)
     }
 
@@ -74,7 +74,7 @@ impl Shop {
     }
 
     /// Waits until new writes are acknowledged.
-    pub(super) async fn counts(&self) -> Result<()> {
+    pub(super) async fn wait_for_new_writes(&self) -> Result<()> {
         let since = now();
         let counted = eventually("the application counts", || async {
             lasts(POLL_INTERVAL).await;

@@ -95,7 +95,7 @@ pub(super) struct Counter {
     pub(super) computer: Computer,
     pub(super) row: Row,
     pub(super) name: String,
-    /// The application and its service, as commands take them.
+    /// The application and its service, as command-line arguments.
     pub(super) target: String,
     pub(super) router: Cell<SocketAddr>,
     pub(super) acknowledged: RefCell<BTreeSet<u32>>,

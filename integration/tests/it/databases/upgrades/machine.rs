@@ -46,7 +46,7 @@ pub(super) struct Machine {
     pub(super) url: String,
     /// Debian's major version.
     pub(super) old: String,
-    /// Its directory `programs` is the cluster's `/usr/lib/postgresql`.
+    /// The subdirectory `programs` serves as the cluster's `/usr/lib/postgresql`.
     dir: TempDir,
     /// The server's directory.
     data: PathBuf,
@@ -106,7 +106,7 @@ impl Machine {
         self.dev.pm(&[&upgrade, flags].concat()).await
     }
 
-    /// Begins an upgrade, or its undoing, and returns its number.
+    /// Starts an upgrade, or undoes an upgrade, and returns the number of the operation.
     pub(super) async fn start_upgrade(&self, undo: bool) -> Result<u64> {
         let shop = self.dev.application("shop").await?.id;
         let client = self.dev.client()?;

@@ -98,7 +98,7 @@ fn hostname_form() -> Markup {
     fields_form("/admin/hostname", "Use this domain", &[domain])
 }
 
-/// The forms that set the authority and add a certificate. `directory` is that of the current authority.
+/// The forms that set the authority and add a certificate. `directory` is the current authority's ACME directory.
 fn certificate_forms(directory: Option<&str>) -> Markup {
     html! {
         (fields_form("/admin/certificates/authority", "Use this authority", &[

@@ -22,12 +22,12 @@ use common::rights::UserRole;
 use common::secret::Secret;
 
 const PATH: &str = "/admin/notifications";
-const KINDS: [&str; 8] = ["email", "slack", "mattermost", "discord", "teams", "telegram", "ntfy", "webhook"];
+const CHANNEL_KINDS: [&str; 8] = ["email", "slack", "mattermost", "discord", "teams", "telegram", "ntfy", "webhook"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route(PATH, page(show).merge(form(add)))
-        .route("/admin/notifications/{channel}/test", form(test))
+        .route("/admin/notifications/{channel}/test", form(test_channel))
         .route("/admin/notifications/{channel}/remove", form(remove))
         .route("/admin/mail-server", form(set_mail_server))
         .route("/admin/heartbeat", form(set_heartbeat))
@@ -85,7 +85,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let page = page.fixed(html! {
         h2 { "Add a channel" }
         (fields_form(PATH, "Add channel", &[
-            field("Kind", "kind").choice(KINDS.map(|kind| (kind, capitalized(kind)))),
+            field("Kind", "kind").choice(CHANNEL_KINDS.map(|kind| (kind, capitalized(kind)))),
             field("Address", "address").required().hint("The email address, or the URL of the webhook."),
             field("About", "scope").choice(scopes),
         ]))
@@ -142,7 +142,7 @@ async fn add(visitor: Visitor, (): (), form: ChannelForm) -> PageResult<FormResp
     redirect(PATH)
 }
 
-async fn test(visitor: Visitor, channel: ChannelId, _: NoQuery) -> PageResult<FormResponse> {
+async fn test_channel(visitor: Visitor, channel: ChannelId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&TEST, channel, &()).await?;
     redirect(PATH)
 }

@@ -20,13 +20,13 @@ use crate::page::{EMPTY, FormResponse, form, redirect};
 use crate::{Console, schedule};
 
 /// The schedules that the form suggests.
-const EXAMPLES: [&str; 5] = ["*/10 * * * *", "0 * * * *", "30 3 * * *", "0 9 * * MON-FRI", "0 0 1 * *"];
+const EXAMPLE_SCHEDULES: [&str; 5] = ["*/10 * * * *", "0 * * * *", "30 3 * * *", "0 9 * * MON-FRI", "0 0 1 * *"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/crons/add", form(add))
         .route("/apps/{application}/crons/remove", form(remove))
-        .route("/schedule", get(preview))
+        .route("/schedule", get(preview_schedule))
 }
 
 /// The form; empty if the visitor cannot add a cron.
@@ -67,7 +67,7 @@ pub(super) fn section(app: &ApplicationPage) -> Markup {
                 } }
             }
             datalist #schedules {
-                @for example in EXAMPLES {
+                @for example in EXAMPLE_SCHEDULES {
                     option value=(example) { (schedule::describe(example).unwrap_or_default()) }
                 }
             }
@@ -89,7 +89,7 @@ struct CronForm {
 }
 
 /// Describes the schedule that is being typed, as plain text.
-async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<String> {
+async fn preview_schedule(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<String> {
     visitor.rights().await?;
 
     let zone = Zone::parse(non_empty(&form.timezone).unwrap_or("UTC"));

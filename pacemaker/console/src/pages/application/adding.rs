@@ -1,4 +1,4 @@
-//! Adds a service to an application: a new one, or one of another application.
+//! Adds a service to an application: either a new service, or a service of another application.
 
 use common::api::applications::LIST;
 use common::api::services::{ATTACH, AttachRequest, Origin};
@@ -80,7 +80,8 @@ pub(super) struct NewService {
 pub(super) struct SharedService {
     name: String,
     /// The application's ID and the name that it uses for the service, separated by a slash.
-    of: String,
+    #[serde(rename = "of")]
+    origin: String,
 }
 
 fn bad_request(reason: impl Into<String>) -> Refusal {
@@ -102,7 +103,7 @@ pub(super) async fn create(visitor: Visitor, id: ApplicationId, form: NewService
 /// Adds a service of another application.
 pub(super) async fn share(visitor: Visitor, id: ApplicationId, form: SharedService) -> PageResult<FormResponse> {
     let invalid = || bad_request("Choose a service from the list.");
-    let (application, name) = form.of.split_once('/').ok_or_else(invalid)?;
+    let (application, name) = form.origin.split_once('/').ok_or_else(invalid)?;
     let request = AttachRequest {
         plugin: None,
         of: Some(Origin { application: application.parse().map_err(|_| invalid())?, service: service_name(name)? }),

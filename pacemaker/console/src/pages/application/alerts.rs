@@ -20,7 +20,7 @@ use crate::pages::approvals;
 use crate::pages::jobs::failed_deployment;
 use crate::pages::new_application::repository::fetch_failure;
 
-/// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
+/// Renders all alert boxes; empty if nothing is wrong. `jobs` are the application's jobs, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
     let (protection, problems, fetch_failure, deploy_failure) = tokio::join!(
         visitor.best_effort(visitor.get(&protection::VIEW, app.view.id, &NoQuery {})),

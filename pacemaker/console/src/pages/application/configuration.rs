@@ -1,7 +1,7 @@
 //! The parts of an application's definition that have no page of their own. Changes are collected, compared by the
 //! cluster, and applied as one release.
 //!
-//! To add a setting, add a line to [`TYPE_KEYS`] or an entry to [`SHARED`].
+//! To add a setting, add a line to [`TYPE_KEYS`] or an entry to [`SHARED_SETTINGS`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ struct SharedSetting {
     write: fn(&mut ApplicationDocument, &str) -> PageResult<()>,
 }
 
-const SHARED: [SharedSetting; 5] = [
+const SHARED_SETTINGS: [SharedSetting; 5] = [
     SharedSetting {
         name: "keep",
         label: "Kept paths",
@@ -113,12 +113,12 @@ const SHARED: [SharedSetting; 5] = [
 
 /// The field with the values that the form began with. Only values that differ from them are saved, so that a form that
 /// was open for a while does not undo what colleagues have changed.
-const INITIAL: &str = "initial";
+const INITIAL_VALUES_FIELD: &str = "initial";
 
 type Fields = BTreeMap<String, String>;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/apps/{application}/configuration", page(show).merge(form(change)))
+    Router::new().route("/apps/{application}/configuration", page(show).merge(form(change_configuration)))
 }
 
 pub(super) async fn export(visitor: &Visitor, app: &ApplicationPage) -> PageResult<ApplicationDocument> {
@@ -139,7 +139,7 @@ async fn read(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Fields> {
     let overrides = document.set.iter().flat_map(|(name, values)| {
         values.iter().map(move |(key, value)| (format!("{name}/{key}"), displayed_command(value)))
     });
-    let shared = SHARED.iter().map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
+    let shared = SHARED_SETTINGS.iter().map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
     Ok(overrides.chain(shared).collect())
 }
 
@@ -151,7 +151,7 @@ fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
 fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Markup) -> Markup {
     html! {
         form .stack method="post" action=(app.path("/configuration")) {
-            input type="hidden" name=(INITIAL) value=(serde_json::json!(fields));
+            input type="hidden" name=(INITIAL_VALUES_FIELD) value=(serde_json::json!(fields));
             (always_reviewed("Apply these changes?"))
             (content)
             div .actions { button .main { "Review changes" } }
@@ -177,15 +177,15 @@ fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Mark
 /// The form for the page Access.
 pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
     let mut fields = read(visitor, app).await?;
-    fields.retain(|name, _| SHARED[1..].iter().any(|setting| setting.name == name));
-    Ok(reviewed_form(app, &fields, &shared_card("Who gets in", &SHARED[1..], &fields)))
+    fields.retain(|name, _| SHARED_SETTINGS[1..].iter().any(|setting| setting.name == name));
+    Ok(reviewed_form(app, &fields, &shared_card("Who gets in", &SHARED_SETTINGS[1..], &fields)))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let mut fields = read(&visitor, &app).await?;
     let values = visitor.get(&VALUES, id, &NoQuery {}).await?;
-    fields.retain(|name, _| SHARED[1..].iter().all(|setting| setting.name != name));
+    fields.retain(|name, _| SHARED_SETTINGS[1..].iter().all(|setting| setting.name != name));
 
     let type_field = |type_name: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
         let name = format!("{type_name}/{key}");
@@ -214,16 +214,16 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                 div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } }
             }
         }
-        (shared_card("Files", &SHARED[..1], &fields))
+        (shared_card("Files", &SHARED_SETTINGS[..1], &fields))
     };
 
     Ok(app.page("/configuration").fixed(reviewed_form(&app, &fields, &content)))
 }
 
-async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {
+async fn change_configuration(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let mut document = export(&visitor, &app).await?;
-    let initial: Fields = serde_json::from_str(text(&fields, INITIAL)).map_err(invalid)?;
+    let initial: Fields = serde_json::from_str(text(&fields, INITIAL_VALUES_FIELD)).map_err(invalid)?;
     // Browsers send other line endings than they got.
     let edited =
         |name: &str| Some(text(&fields, name)).filter(|new_text| !new_text.lines().eq(text(&initial, name).lines()));
@@ -239,7 +239,7 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
     }
     document.set.retain(|_, values| !values.is_empty());
 
-    for setting in &SHARED {
+    for setting in &SHARED_SETTINGS {
         if let Some(new_text) = edited(setting.name) {
             (setting.write)(&mut document, new_text)?;
         }

@@ -108,7 +108,7 @@ async fn run(
 
     let runner = visitor.clone();
     Ok(respond(&visitor, async move {
-        runner.ask_pm::<serde_json::Value>(step.reading(file)).await?;
+        runner.ask_pm::<serde_json::Value>(step.with_input(file)).await?;
         Ok(Outcome::Show(html! { p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } } }))
     }))
 }

@@ -1,4 +1,4 @@
-//! The deployments of an application in one list, and the ways to a new one.
+//! The list of an application's deployments, and the forms that start a new deployment.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/deployments", page(show))
         .route("/apps/{application}/releases", moved_to("/deployments"))
         .route("/apps/{application}/deploy", page(show_forms))
-        .route("/apps/{application}/versions/{version}/{action}", form(act))
+        .route("/apps/{application}/versions/{version}/{action}", form(act_on_version))
         .route("/apps/{application}/rebuild", form(rebuild))
         .route("/apps/{application}/weight", form(set_weight))
 }
@@ -222,7 +222,7 @@ async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     }))
 }
 
-async fn act(
+async fn act_on_version(
     visitor: Visitor,
     names: (ApplicationId, VersionNumber, VersionAction),
     _: NoQuery,

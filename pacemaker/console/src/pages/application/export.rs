@@ -17,7 +17,7 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::commands::{ByteStream, FrameStream, bytes_of, input_frames, output_of};
 
 /// The program inside an application that runs the clients of services.
-const PM: &str = "/run/paasmaker/pm";
+const SANDBOX_PM_PATH: &str = "/run/paasmaker/pm";
 
 pub(super) async fn download(
     visitor: Visitor,
@@ -98,7 +98,7 @@ async fn await_first_chunk(mut chunks: ByteStream) -> PageResult<ByteStream> {
 /// The request for a task of a service's client.
 pub(super) fn client_request(task: &str, service: &str) -> RunRequest {
     RunRequest {
-        command: [PM, "service", "client", task, service].map(str::to_owned).to_vec(),
+        command: [SANDBOX_PM_PATH, "service", "client", task, service].map(str::to_owned).to_vec(),
         instance_type: None,
         release: None,
         instance: None,

@@ -25,7 +25,7 @@ use crate::pages::jobs::{first_output, job_state, phases, title};
 use crate::pages::new_application::plan;
 
 /// The ends of the names of the settings that make up a recipe's first account, with their labels.
-const ACCOUNT: [(&str, &str); 3] = [("_USER", "User"), ("_EMAIL", "Email"), ("_PASSWORD", "Password")];
+const ACCOUNT_SETTING_SUFFIXES: [(&str, &str); 3] = [("_USER", "User"), ("_EMAIL", "Email"), ("_PASSWORD", "Password")];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/jobs/{job}", page(show))
@@ -168,7 +168,7 @@ async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await;
     let settings = settings.inspect_err(|refusal| refusal.log_if_unexpected("settings")).unwrap_or_default();
     html! {
-        @for (suffix, label) in ACCOUNT {
+        @for (suffix, label) in ACCOUNT_SETTING_SUFFIXES {
             @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(suffix)) {
                 dt { (label) } dd { (variables::value(app, setting)) }
             }

@@ -38,7 +38,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/logs", page(show))
         .route("/apps/{application}/logs/download", get(search::download))
-        .route("/apps/{application}/output", get(output))
+        .route("/apps/{application}/output", get(stream_logs))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult<Page> {
@@ -196,7 +196,7 @@ async fn last_lines(visitor: &Visitor, source: &Source, tail: u32) -> Result<(Ve
     }
 }
 
-async fn output(
+async fn stream_logs(
     visitor: Visitor,
     headers: HeaderMap,
     Path(id): Path<ApplicationId>,

@@ -22,7 +22,7 @@ use crate::pages::approvals;
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/protection", page(show).merge(form(begin)))
-        .route("/apps/{application}/protection/end", form(end))
+        .route("/apps/{application}/protection/end", form(end_protection))
         .route("/apps/{application}/protection/restore", form(restore))
 }
 
@@ -70,7 +70,7 @@ fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
     }
 }
 
-/// The buttons of a point. The first button is the smallest undo of what came after the point.
+/// The buttons that restore a return point. The first button is the smallest undo of the changes since that point.
 fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Markup {
     let path = app.path("/protection/restore");
     let number = point.number.to_string();
@@ -107,7 +107,7 @@ async fn begin(visitor: Visitor, id: ApplicationId, form: ApproversForm) -> Page
     redirect(format!("/apps/{id}/protection"))
 }
 
-async fn end(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+async fn end_protection(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&END, id, &()).await?;
     redirect(format!("/apps/{id}/protection"))
 }

@@ -35,7 +35,7 @@ struct FollowQuery {
 }
 
 /// The job that deploys a version after the given version, once that job exists.
-async fn deployment(visitor: &Visitor, id: ApplicationId, after: Option<VersionNumber>) -> Option<JobId> {
+async fn find_deployment_job(visitor: &Visitor, id: ApplicationId, after: Option<VersionNumber>) -> Option<JobId> {
     let after = after?;
     let filter = JobFilter::newest(id, 1);
     let job = visitor.get(&jobs::LIST, (), &filter).await.ok()?.pop()?;
@@ -46,7 +46,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
     let (app, repository) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&VIEW, id, &NoQuery {}));
     let app = app?;
 
-    let job = deployment(&visitor, id, query.after).await;
+    let job = find_deployment_job(&visitor, id, query.after).await;
     let job_link = html! {
         @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } }
     };
@@ -65,7 +65,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
             });
             if repository.has_previews { previews::add(page, &visitor, &app).await } else { Ok(page) }
         }
-        // What is missing is the repository. The application exists; otherwise, loading it would have failed.
+        // The repository is missing, not the application: otherwise, loading the application would have failed.
         Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => {
             Ok(page.live("repository", not_connected(&app)))
         }

@@ -88,7 +88,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         (sets(&app))
         @for (service, activity) in app.view.services.iter().zip(&activities) {
             @let size = sizes.get(&service.name);
-            (card(&app, service, ServiceFigures { size, activity: activity.as_ref(), settings: &settings }, &nodes))
+            (service_card(&app, service, ServiceFigures { size, activity: activity.as_ref(), settings: &settings }, &nodes))
         }
     };
     let page = app.page("/data").live("services", cards);
@@ -147,7 +147,7 @@ struct ServiceFigures<'a> {
     settings: &'a [SettingView],
 }
 
-fn card(
+fn service_card(
     app: &ApplicationPage,
     service: &ServiceView,
     ServiceFigures { size, activity, settings }: ServiceFigures<'_>,

@@ -35,7 +35,7 @@ use crate::screen::Screen;
 /// The time between two updates of a screen that keeps changing.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(30);
 /// Proxies close connections that are silent for a minute.
-const KEEPALIVE: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The largest message, which is pasted text.
 const MESSAGE_MAX_BYTES: usize = 1 << 20;
 /// The most messages that wait for a program that does not read. Further keys are dropped, as by a real terminal.
@@ -119,7 +119,7 @@ async fn receive(socket: &mut WebSocket) -> io::Result<BrowserMessage> {
     }
 }
 
-fn request(target: &str, command: &str, size: TerminalSize) -> io::Result<RunRequest> {
+fn build_run_request(target: &str, command: &str, size: TerminalSize) -> io::Result<RunRequest> {
     let request = match target.split_once(':') {
         Some(("service", name)) => client_request("shell", name),
         parts => RunRequest {
@@ -140,7 +140,7 @@ async fn run(visitor: &Visitor, id: ApplicationId, socket: &mut WebSocket) -> io
 
     let (keys, mut queue) = mpsc::channel::<Vec<u8>>(QUEUED_KEYS);
     let input = stream::poll_fn(move |context| queue.poll_recv(context)).map(|bytes| Ok(bytes.into()));
-    let started = visitor.run_in(id, &request(&target, &command, size)?, input.boxed()).await;
+    let started = visitor.run_in(id, &build_run_request(&target, &command, size)?, input.boxed()).await;
     let mut output = started.map_err(|refusal| io::Error::other(refusal.0.detail))?;
 
     let mut screen = Screen::new(size);
@@ -153,7 +153,7 @@ async fn run(visitor: &Visitor, id: ApplicationId, socket: &mut WebSocket) -> io
             () = sleep_until(next_update) => {
                 socket.send(Message::text(screen.update())).await.map_err(io::Error::other)?;
                 last_update = Instant::now();
-                next_update = last_update + KEEPALIVE;
+                next_update = last_update + KEEPALIVE_INTERVAL;
                 continue;
             }
             message = receive(socket) => match message? {

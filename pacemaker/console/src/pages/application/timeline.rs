@@ -27,7 +27,7 @@ const RUNS_SEARCHED: u64 = 100;
 struct TimelineEvent {
     at: Timestamp,
     tone: Tone,
-    by: Option<String>,
+    caused_by: Option<String>,
     /// The event and its reason.
     text: Markup,
 }
@@ -35,11 +35,11 @@ struct TimelineEvent {
 impl TimelineEvent {
     /// A failure that no user caused.
     const fn failure(at: Timestamp, text: Markup) -> Self {
-        Self { at, tone: Tone::Bad, by: None, text }
+        Self { at, tone: Tone::Bad, caused_by: None, text }
     }
 }
 
-/// The newest events. `jobs` are those of the application, newest first.
+/// Renders the newest events. `jobs` are the application's jobs, newest first.
 pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
     let id = app.view.id;
     let change_filter = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
@@ -62,13 +62,13 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
         at: change.at,
         tone: Tone::Off,
         text: folded(&change.text),
-        by: Some(change.by),
+        caused_by: Some(change.by),
     }));
     events.extend(crashes(&app.view));
     events.extend(failed_runs(app, &runs.unwrap_or_default()));
 
     events.sort_by_key(|event| Reverse(event.at));
-    // A change that is repeated, as by a second attempt, is one event.
+    // Show a repeated change, such as a second attempt, as a single event.
     events.dedup_by(|earlier, later| earlier.text.0 == later.text.0);
     events.truncate(EVENTS_SHOWN.into());
 
@@ -86,7 +86,7 @@ fn list(events: &[TimelineEvent]) -> Markup {
             @for event in events {
                 li .(event.tone.class()) {
                     div .what { (event.text) }
-                    small .when { (time(event.at)) @if let Some(by) = &event.by { " by " (author(by)) } }
+                    small .when { (time(event.at)) @if let Some(name) = &event.caused_by { " by " (author(name)) } }
                 }
             }
         }
@@ -118,7 +118,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
         }
     };
 
-    TimelineEvent { at: job.created, tone, by: job.by.clone(), text }
+    TimelineEvent { at: job.created, tone, caused_by: job.by.clone(), text }
 }
 
 /// The last crash of each instance. The cluster forgets it once the instance has run well for a while.

@@ -24,13 +24,13 @@ use crate::fields::{field, invalid, parse, table};
 use crate::labels::{current, non_empty};
 use crate::page::{FormResponse, Page, form, page, redirect};
 
-/// All variables, also those of the manifest, the workspace and services.
+/// Selects all variables, including variables from the manifest, the workspace and services.
 pub(super) const ALL: SettingFilter = SettingFilter { release: None, inherited: Some(true) };
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/apps/{application}/variables", page(show).merge(form(change)))
-        .route("/apps/{application}/settings", moved_to("/variables").merge(form(change)))
+        .route("/apps/{application}/variables", page(show).merge(form(change_variables)))
+        .route("/apps/{application}/settings", moved_to("/variables").merge(form(change_variables)))
         .route("/apps/{application}/variables/reveal", post(reveal))
 }
 
@@ -75,7 +75,7 @@ async fn show(visitor: Visitor, id: ApplicationId, suggested: SuggestedVariable)
     Ok(app.page("/variables").live("variables", content))
 }
 
-/// The fields that add a variable, or those of a pasted file.
+/// The fields that add a single variable, or the variables of a pasted file.
 fn add_card(app: &ApplicationPage, suggested_name: &str) -> Markup {
     let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
     let choices = types.iter().map(|spec| (spec.name.as_str(), spec.name.as_str()));
@@ -246,7 +246,7 @@ impl Edits {
     }
 }
 
-async fn change(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult<FormResponse> {
+async fn change_variables(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let existing = visitor.get(&LIST, id, &SettingFilter::default()).await?;
     let row_changes = existing.iter().filter_map(|setting| edits.of_row(setting));

@@ -16,7 +16,7 @@ use common::suggestions::VERSIONS;
 use maud::{Markup, Render as _, html};
 use serde::Deserialize;
 
-use super::{ANSWER, Source, plan, repository};
+use super::{ANSWER_FIELD_PREFIX, Source, plan, repository};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{
     ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload, respond,
@@ -27,10 +27,10 @@ use crate::page::review::{confirm_button, effects};
 use crate::start_command::{displayed_command, stored_command};
 
 /// The type that corrections apply to.
-const WEB: &str = "web";
+const WEB_TYPE: &str = "web";
 
 /// The fields that correct a plan.
-const CORRECTIONS: [&str; 5] = ["versions", "command", "port", "database", "variables"];
+const CORRECTION_FIELDS: [&str; 5] = ["versions", "command", "port", "database", "variables"];
 
 /// The fields of a form by name.
 #[derive(Clone, Default, Deserialize)]
@@ -175,13 +175,13 @@ impl Submission {
         Ok(document.applications.into_values().next().unwrap_or_default())
     }
 
-    /// Fills the corrections that the form does not have yet with those of an earlier attempt.
+    /// Copies the corrections of an earlier attempt into the fields that the form does not have yet.
     async fn add_earlier_corrections(&mut self, visitor: &Visitor) -> PageResult<()> {
         // A running application's name is refused, and its overrides must not stay in the form.
         let views = visitor.get(&LIST, (), &self.filter()).await?;
         if self.is_correctable() && views.iter().all(|view| view.current.is_none()) {
-            let overrides = self.definition(visitor).await?.set.remove(&parse(WEB)?).unwrap_or_default();
-            for (key, value) in overrides.into_iter().filter(|(key, _)| CORRECTIONS.contains(&key.as_str())) {
+            let overrides = self.definition(visitor).await?.set.remove(&parse(WEB_TYPE)?).unwrap_or_default();
+            for (key, value) in overrides.into_iter().filter(|(key, _)| CORRECTION_FIELDS.contains(&key.as_str())) {
                 self.values.0.entry(key).or_insert_with(|| displayed_command(&value));
             }
         }
@@ -202,7 +202,7 @@ impl Submission {
         // Corrections that were typed stay in the form, as hidden fields.
         Outcome::Show(html! {
             (failure)
-            @for name in CORRECTIONS.into_iter().filter(|name| self.values.has(name)) {
+            @for name in CORRECTION_FIELDS.into_iter().filter(|name| self.values.has(name)) {
                 input type="hidden" name=(name) value=(self.values.get(name));
             }
         })
@@ -241,7 +241,7 @@ impl Submission {
                 .option("public", values.get("public"))
                 .option("assume-command", &stored_command(values.get("command")))
                 .operands(&[name])
-                .reading(files)
+                .with_input(files)
         };
 
         Ok(match self.source {
@@ -252,7 +252,7 @@ impl Submission {
                     step.arguments.push("--update".to_owned());
                 }
                 let answers =
-                    values.0.iter().filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER)?)));
+                    values.0.iter().filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER_FIELD_PREFIX)?)));
                 answers.fold(step, |step, answer| step.option("set", &answer)).operands(&[values.get("recipe")])
             }
             Source::Image => self
@@ -287,7 +287,7 @@ impl Submission {
         let before = self.definition(visitor).await?;
         let mut wanted = before.clone();
 
-        let overrides = wanted.set.entry(parse(WEB)?).or_default();
+        let overrides = wanted.set.entry(parse(WEB_TYPE)?).or_default();
         // An image gets its port with the deployment.
         for key in ["command", "port"].into_iter().filter(|key| (*key, self.source) != ("port", Source::Image)) {
             overrides.remove(key);
@@ -314,7 +314,7 @@ impl Submission {
         let name = self.name.as_str();
 
         let variables = optional(values.get("variables"))
-            .map(|lines| self.step(&["env", "import"]).operands(&[name, "-"]).reading(bytes_of(lines)));
+            .map(|lines| self.step(&["env", "import"]).operands(&[name, "-"]).with_input(bytes_of(lines)));
         let database = optional(values.get("database"))
             .map(|plugin| self.step(&["service", "create"]).option("plugin", &plugin).operands(&[name, "db"]));
         let versions = optional(values.get("versions"))

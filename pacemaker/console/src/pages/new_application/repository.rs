@@ -86,7 +86,7 @@ pub(super) fn plan(form: &Submission) -> Step {
     form.step(&["git", "plan"])
         .option("assume-command", &stored_command(form.values.get("command")))
         .operands(&[form.name.as_str()])
-        .reading(input)
+        .with_input(input)
 }
 
 /// The request that connects the repository of a form.

@@ -64,14 +64,14 @@ impl Dialer {
         let mut backoff = Backoff::new(INITIAL_DELAY, MAX_DELAY);
         loop {
             let current_address = address.borrow_and_update().clone();
-            match self.attempt(&current_address).await {
+            match self.try_connect(&current_address).await {
                 Ok((stream, hello)) => {
                     backoff.reset();
                     self.warned_of_clocks = false;
                     self.shared.answered.send_replace(Instant::now());
                     self.emit(Event::Up(self.shared.target));
                     let reason = tokio::select! {
-                        reason = self.drive(stream, hello) => reason,
+                        reason = self.serve_connection(stream, hello) => reason,
                         _ = address.changed() => "the peer has a new address".into(),
                     };
                     tracing::info!(
@@ -113,7 +113,7 @@ impl Dialer {
         }
     }
 
-    async fn attempt(&self, address: &PeerAddress) -> Result<(connect::Stream, Hello), ConnectError> {
+    async fn try_connect(&self, address: &PeerAddress) -> Result<(connect::Stream, Hello), ConnectError> {
         let connecting = connect::connect(&self.credentials, self.shared.target, &address.address);
         let (stream, hello) = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
             .await
@@ -187,7 +187,7 @@ impl Dialer {
     }
 
     /// Serves a connection until it ends, and returns the reason.
-    async fn drive(&self, stream: connect::Stream, hello: Hello) -> Arc<str> {
+    async fn serve_connection(&self, stream: connect::Stream, hello: Hello) -> Arc<str> {
         let (queue, queued) = mpsc::unbounded_channel();
         let protocol = hello.protocol;
         let connection = Arc::new(Connection { hello, queue, pending: Mutex::default() });

@@ -6,15 +6,15 @@ use crate::simulation::disk::Stop;
 use crate::simulation::world::World;
 
 /// The milliseconds of a day.
-const DAY: i64 = 24 * 3_600 * 1_000;
+const DAY_MILLIS: i64 = 24 * 3_600 * 1_000;
 /// How many milliseconds a bad clock gains or loses per second.
-const RATE: i64 = 100;
+const DRIFT_MILLIS_PER_SECOND: i64 = 100;
 /// Writes must not take longer than this: a wrong clock affects nothing but the time in the log.
 const SKEWED_WRITE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Moves the leader's clock and then a follower's forward and back, and makes them too fast and too slow.
 pub(super) async fn set_clocks(world: &World) {
-    for (offset, rate) in [(DAY, 0), (-DAY, 0), (-DAY, RATE), (DAY, -RATE), (0, 0)] {
+    for (offset, rate) in [(DAY_MILLIS, 0), (-DAY_MILLIS, 0), (-DAY_MILLIS, DRIFT_MILLIS_PER_SECOND), (DAY_MILLIS, -DRIFT_MILLIS_PER_SECOND), (0, 0)] {
         let leader = world.some_leader().await;
         let follower = world.random.pick(&world.others(&[leader]));
         let leaders_before = world.checker.leaders();

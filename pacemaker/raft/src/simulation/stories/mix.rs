@@ -6,10 +6,10 @@ use crate::simulation::disk::{Failure, Stop};
 use crate::simulation::world::World;
 
 /// How many faults there are in a run.
-const FAULTS: usize = 25;
+const FAULTS_PER_RUN: usize = 25;
 
 pub(super) async fn random_faults(world: &World) {
-    for _ in 0..FAULTS {
+    for _ in 0..FAULTS_PER_RUN {
         inject_fault(world).await;
         world.advance(20..900).await;
     }

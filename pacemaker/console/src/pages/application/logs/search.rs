@@ -53,7 +53,7 @@ pub(super) fn is_live(filter: &Filter) -> bool {
 }
 
 /// Parses a parameter of the page's address; none if it is empty.
-fn parameter<T>(name: &str, text: &str, parse: impl FnOnce(&str) -> Option<T>) -> PageResult<Option<T>> {
+fn parse_parameter<T>(name: &str, text: &str, parse: impl FnOnce(&str) -> Option<T>) -> PageResult<Option<T>> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -67,16 +67,16 @@ fn parameter<T>(name: &str, text: &str, parse: impl FnOnce(&str) -> Option<T>) -
 
 fn search_of(filter: &Filter) -> PageResult<LogSearch> {
     Ok(LogSearch {
-        until: parameter("until", &filter.until, time)?,
+        until: parse_parameter("until", &filter.until, time)?,
         grep: Some(filter.q.clone()).filter(|text| !text.is_empty()),
-        instance_type: parameter("type", &filter.instance_type, |text| text.parse().ok())?,
-        instance: parameter("instance", &filter.instance, |text| text.parse().ok().map(InstanceId))?,
+        instance_type: parse_parameter("type", &filter.instance_type, |text| text.parse().ok())?,
+        instance: parse_parameter("instance", &filter.instance, |text| text.parse().ok().map(InstanceId))?,
         requests: filter.show == "requests",
         ..LogSearch::default()
     })
 }
 
-/// The newest lines that match, or those around a linked line or a request.
+/// Finds the newest matching lines, or the lines around a linked line or a request.
 pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) -> PageResult<FoundLines> {
     let mut found = FoundLines::default();
     let mut search = search_of(filter)?;
