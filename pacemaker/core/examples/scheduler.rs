@@ -34,9 +34,9 @@ use pacemaker_core::{Planner, State};
 use pacemaker_core::records::cluster::ClusterSettings;
 
 /// Failure domains; as many as a cell of 5,000 nodes has racks.
-const ZONES: u64 = 50;
+const ZONE_COUNT: u64 = 50;
 /// How often each change is repeated.
-const CHANGES: usize = 200;
+const CHANGE_REPETITIONS: usize = 200;
 /// The time for which ticks are repeated: the kernel counts processor time in steps of some milliseconds.
 const TICK_SECONDS: f64 = 0.3;
 
@@ -76,7 +76,7 @@ fn main() {
     println!("load_seconds {:.3}", cpu_seconds() - cpu_before);
     assert!(loaded == bench.state);
 
-    let costs = bench.changes();
+    let costs = bench.measure_changes();
     for (name, cost) in ["plan_us", "apply_us", "assignment_us", "routes_us"].into_iter().zip(costs) {
         println!("{name} {cost:.1}");
     }
@@ -161,7 +161,7 @@ impl Bench {
         self.planner.plan_after(&self.state, &self.reports, &reported, self.now)
     }
 
-    fn act(&mut self, actions: Vec<Action>) {
+    fn apply_actions(&mut self, actions: Vec<Action>) {
         let outcome = self.apply(&Command::Act(Act { computed_at: self.state.applied(), actions }));
         assert_eq!(outcome, Outcome::Acted { rejected: Vec::new() });
     }
@@ -174,7 +174,7 @@ impl Bench {
             if actions.is_empty() {
                 break;
             }
-            self.act(actions);
+            self.apply_actions(actions);
         }
         self.state.instances().len() - before
     }
@@ -256,13 +256,13 @@ impl Bench {
 
     /// Crashes and restarts instances, one at a time. Returns the median cost of such a change in microseconds: to plan
     /// it, to apply it, to build the node's assignment, and to build the routes.
-    fn changes(&mut self) -> [f64; 4] {
+    fn measure_changes(&mut self) -> [f64; 4] {
         let mut spent: [Vec<Duration>; 4] = Default::default();
         let ids: Vec<(InstanceId, NodeId)> =
             self.state.instances().values().map(|instance| (instance.id, instance.node)).collect();
 
-        for number in 0..CHANGES {
-            let (id, node) = ids[number * ids.len() / CHANGES];
+        for number in 0..CHANGE_REPETITIONS {
+            let (id, node) = ids[number * ids.len() / CHANGE_REPETITIONS];
             for state in [InstanceState::Failed, InstanceState::Running] {
                 let mut reports = self.reports(node);
                 for report in &mut reports {
@@ -281,7 +281,7 @@ impl Bench {
                         break;
                     }
                     let started = Instant::now();
-                    self.act(actions);
+                    self.apply_actions(actions);
                     applying += started.elapsed();
                 }
                 spent[0].push(started.elapsed() - applying);
@@ -333,7 +333,7 @@ impl Bench {
 }
 
 fn node(number: u64) -> NodeDescription {
-    let disk = if (number / ZONES).is_multiple_of(2) { "ssd" } else { "hdd" };
+    let disk = if (number / ZONE_COUNT).is_multiple_of(2) { "ssd" } else { "hdd" };
     NodeDescription {
         key: format!("key-{number}"),
         name: format!("node{number}"),
@@ -341,7 +341,7 @@ fn node(number: u64) -> NodeDescription {
         address: std::net::Ipv4Addr::from(0x0a00_0000 + u32::try_from(number).unwrap()).into(),
         api: format!("https://node{number}:4250"),
         tags: BTreeMap::from([("disk".to_owned(), disk.into())]),
-        zone: Some(format!("zone{}", number % ZONES)),
+        zone: Some(format!("zone{}", number % ZONE_COUNT)),
         runtimes: BTreeMap::from([(PluginName::parse(runtime::SHELL).unwrap(), vec!["1".to_owned()])]),
         builds: common::node::BuildCapacity::default(),
     }

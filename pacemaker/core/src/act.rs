@@ -68,7 +68,7 @@ impl Transition<'_> {
             Action::Observe { instance, generation, assignment, seen } => {
                 self.observe(*instance, *generation, *assignment, seen)
             }
-            Action::Forget { instance, generation } => self.forget(*instance, *generation),
+            Action::Forget { instance, generation } => self.forget_instance(*instance, *generation),
             Action::PresumeStopped { instance, generation } => self.presume_stopped(*instance, *generation),
             Action::AssignBuild { job, node, instead_of } => self.assign_build(*job, *node, *instead_of),
             Action::PinTools { job, node, tools } => self.pin_tools(*job, *node, tools),

@@ -41,7 +41,7 @@ impl State {
         author: Option<&Author>,
     ) -> Result<Outcome, Rejection> {
         let mut change = Transition::new(self, *ctx);
-        change.by = author.map(|author| author.name.clone());
+        change.author = author.map(|author| author.name.clone());
 
         let outcome = command.rules().apply(&mut change)?;
         change.finish();

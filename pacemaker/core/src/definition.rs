@@ -138,7 +138,7 @@ impl Definition {
 }
 
 impl Version {
-    /// Its code.
+    /// The version's code.
     pub fn code(&self) -> Code {
         Code {
             manifest: self.manifest.clone(),

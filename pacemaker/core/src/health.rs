@@ -34,9 +34,9 @@ pub use self::watch::BaselineCheck;
 pub struct PageSource {
     /// The instance.
     pub backend: Backend,
-    /// Its type.
+    /// The instance's type.
     pub instance_type: InstanceTypeName,
-    /// Its node.
+    /// The instance's node.
     pub node: Node,
     /// The hostname that visitors use.
     pub host: String,

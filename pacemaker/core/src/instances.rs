@@ -21,9 +21,9 @@ mod spread;
 mod task;
 
 pub(crate) use self::candidates::Candidates;
-pub(crate) use self::explain::quoted;
+pub(crate) use self::explain::quote_output;
 pub use self::moving::MoveProgress;
-pub(crate) use self::observe::{plan_observations, truncated};
+pub(crate) use self::observe::{plan_observations, truncate_failure};
 pub use self::one_off::ClientPurpose;
 pub(crate) use self::placement::{placement_deadlines, plan_placement};
 pub(crate) use self::progress::{Level, has_reached, is_silent, is_type_settled};

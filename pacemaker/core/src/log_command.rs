@@ -58,9 +58,9 @@ impl<T: LogCommand> DynLogCommand for T {
 pub(crate) struct AuditMessage {
     /// The part of the cluster that it concerns.
     pub(crate) scope: Scope,
-    /// What is done, in words.
+    /// The description of the change.
     pub(crate) text: String,
-    /// True if only administrators may see it, because it is about access.
+    /// True if only administrators may see the message, because it is about access.
     pub(crate) is_private: bool,
     /// The application that the command creates if it does not exist.
     pub(crate) creates: Option<(WorkspaceStub, ApplicationName)>,

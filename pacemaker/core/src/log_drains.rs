@@ -106,7 +106,7 @@ impl Transition<'_> {
             id: LogDrainId(state.log_drains.last.saturating_add(1)),
             url: url.clone(),
             receiver: receiver.to_owned(),
-            by: self.by.clone(),
+            added_by: self.author.clone(),
             newest_instance: InstanceId(state.counters.instance),
             added: self.now(),
             nodes: instances.map(|instance| instance.node).collect(),
@@ -200,7 +200,7 @@ impl State {
         LogDrainView {
             id: drain.id,
             receiver: drain.receiver.clone(),
-            by: drain.by.clone(),
+            by: drain.added_by.clone(),
             status: LogDrainStatus {
                 sent_lines: total(|status| status.sent_lines),
                 waiting_bytes: total(|status| status.waiting_bytes),

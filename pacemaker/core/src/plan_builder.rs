@@ -40,10 +40,10 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.remaining() == 0
+        self.remaining_capacity() == 0
     }
 
-    pub(crate) fn remaining(&self) -> usize {
+    pub(crate) fn remaining_capacity(&self) -> usize {
         ACTIONS_PER_TICK_MAX.saturating_sub(self.actions.len())
     }
 

@@ -165,7 +165,7 @@ impl Transition<'_> {
 
         let application = self.state.job(job).map(|job| job.application);
         let author = self.state.job(job).and_then(|job| job.by.clone());
-        let previous_author = std::mem::replace(&mut self.by, author);
+        let previous_author = std::mem::replace(&mut self.author, author);
         if let Some(id) = application
             && let Some(application) = self.state.applications.get_mut(&id)
             && application.procedure == Some(job)
@@ -174,7 +174,7 @@ impl Transition<'_> {
         }
 
         let result = act(self, &mut procedure);
-        self.by = previous_author;
+        self.author = previous_author;
 
         if let Ok(Progress::Ended(failure)) = result {
             self.end_procedure(job, &procedure, failure);

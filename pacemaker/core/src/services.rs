@@ -48,7 +48,7 @@ pub struct ServiceWork {
     pub application: ApplicationId,
     /// The name of the application.
     pub name: ApplicationName,
-    /// Its services.
+    /// The application's services.
     pub services: Vec<ServiceSpec>,
     /// The number of the valid password of each service.
     pub rotations: BTreeMap<ServiceName, u32>,
@@ -61,7 +61,7 @@ pub struct ServiceWork {
 pub enum ServiceGoal {
     /// It exists, and matches the manifest.
     Present,
-    /// It is removed with its data.
+    /// The service is removed with its data.
     Absent,
 }
 
@@ -70,7 +70,7 @@ pub enum ServiceGoal {
 pub struct RecordServices {
     /// The job.
     pub job: JobId,
-    /// The credentials of each service by its name, without those of removed services.
+    /// The credentials of each service by name, except for removed services.
     pub credentials: ServiceCredentials,
 }
 
@@ -228,8 +228,8 @@ impl Version {
         }
     }
 
-    /// Adds the variables of its services to those of its manifest, and then the settings, which override both.
-    /// Returns the names of the sealed values.
+    /// Adds the variables of the version's services to the variables of its manifest, and then the settings, which
+    /// override both. Returns the names of the sealed values.
     pub(crate) fn add_variables(
         &self,
         env: &mut BTreeMap<String, String>,

@@ -25,7 +25,7 @@ use crate::transition::Transition;
 pub(crate) enum Inheritance {
     /// It runs the same package, which only works with the same tools.
     SamePackage,
-    /// It is built, with the same versions as far as its requests allow them.
+    /// The release is built with the same tool versions, as far as its requests allow them.
     SameVersions,
     /// It is built with newer versions, within the series that are supported at this time.
     Update(Timestamp),

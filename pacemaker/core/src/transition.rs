@@ -30,7 +30,7 @@ pub(crate) struct Transition<'a> {
     pub(crate) state: &'a mut State,
     ctx: ApplyContext,
     /// The author of the change, if it is a user or a program.
-    pub(crate) by: Option<String>,
+    pub(crate) author: Option<String>,
     /// The touched nodes as they were before the command. None for a node that did not exist.
     nodes: BTreeMap<NodeId, Option<NodeBefore>>,
     /// Touched nodes with other changes than a new instance.
@@ -57,12 +57,12 @@ struct NodeBefore {
 /// The properties of an instance that its heart and routers depend on.
 #[derive(Debug, PartialEq, Eq)]
 struct InstanceBefore {
-    /// Its node and its goal, while it is part of that node's assignment.
+    /// The instance's node and its goal, while it is part of that node's assignment.
     assigned: Option<(NodeId, InstanceGoal)>,
     application: ApplicationId,
     /// Set while it is in the routing table.
     backend: Option<Backend>,
-    /// Its node, while it counts as starting there.
+    /// The instance's node, while it counts as starting there.
     starting: Option<NodeId>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Transition<'a> {
         Self {
             state,
             ctx,
-            by: None,
+            author: None,
             nodes: BTreeMap::new(),
             altered: BTreeSet::new(),
             instances: BTreeMap::new(),
@@ -242,7 +242,7 @@ impl<'a> Transition<'a> {
         self.state.instances.remove(&id);
     }
 
-    /// What is remembered of a removed instance. None if it never had a process.
+    /// The record that is kept of a removed instance. None if it never had a process.
     fn gone_record(&self, instance: &Instance) -> Option<GoneInstance> {
         let has_run = !matches!(instance.seen.state, InstanceState::Allocated | InstanceState::Registered);
         (has_run && self.state.supports(Feature::GoneInstances)).then(|| GoneInstance {
@@ -319,7 +319,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Removes an instance from the routing table, or adds it.
-    pub(crate) fn expose(&mut self, id: InstanceId, exposure: Exposure) {
+    pub(crate) fn set_exposure(&mut self, id: InstanceId, exposure: Exposure) {
         let index = self.index();
         let now = self.now();
         let Some(instance) = self.instance(id) else {

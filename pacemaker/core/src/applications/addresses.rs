@@ -21,7 +21,7 @@ impl State {
         Some(self.router_ports(configured).url(&hostname, has_certificate))
     }
 
-    /// Builds URLs of hostnames with the routers' ports. Until those are known, it uses the `configured` ports.
+    /// Builds URLs of hostnames with the routers' ports. Until these ports are known, it uses the `configured` ports.
     pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
         Addresses { ports: self.router_ports(configured), certificates: self.certificates.by_name() }
     }

@@ -138,9 +138,9 @@ impl Transition<'_> {
         target: VersionTarget,
         reason: String,
     ) -> Result<(), Rejection> {
-        let previous_actor = self.by.replace(PLATFORM.to_owned());
+        let previous_actor = self.author.replace(PLATFORM.to_owned());
         let started = self.make_current(JobKind::Rollback, target);
-        self.by = previous_actor;
+        self.author = previous_actor;
         started?;
 
         if self.state.supports(Feature::RestrictedRollbacks) {

@@ -27,11 +27,11 @@ pub use self::rule::{Demand, Scaler, ScalingDecision, WINDOW};
 pub struct ScaledType {
     /// The application.
     pub application: ApplicationId,
-    /// Its current version.
+    /// The application's current version.
     pub version: VersionNumber,
     /// The name of the type.
     pub name: InstanceTypeName,
-    /// Its range and its loads.
+    /// The limits on the number of instances, and the load targets.
     pub scale: ScaleSpec,
     /// The instances that it should have now.
     pub quantity: u32,

@@ -108,7 +108,7 @@ fn check_unreserved(state: &State, application: &Application, name: &str) -> Res
 pub(crate) fn conflicts_with_cluster(name: &str, hostname: &str) -> bool {
     is_under(name, &format!("{API_LABEL}.{hostname}"))
         || looks_generated(name, hostname)
-        || name.strip_prefix("*.").is_some_and(|base| overlap(base, hostname))
+        || name.strip_prefix("*.").is_some_and(|base| names_overlap(base, hostname))
 }
 
 fn looks_generated(name: &str, hostname: &str) -> bool {
@@ -128,7 +128,7 @@ pub(crate) fn has_own_suffix(state: &State, application: &Application, name: &st
     })
 }
 
-fn overlap(first: &str, second: &str) -> bool {
+fn names_overlap(first: &str, second: &str) -> bool {
     is_under(first, second) || is_under(second, first)
 }
 
@@ -143,7 +143,7 @@ fn check_wildcard(state: &State, application: &Application, pattern: &HostPatter
     let Some(base) = pattern.as_str().strip_prefix("*.") else {
         return Ok(());
     };
-    let Some(hostname) = state.cluster_hostnames().find(|hostname| overlap(base, hostname)) else {
+    let Some(hostname) = state.cluster_hostnames().find(|hostname| names_overlap(base, hostname)) else {
         return Ok(());
     };
     if has_own_suffix(state, application, base) {

@@ -45,7 +45,7 @@ impl LogCommand for DeleteApplication {
     /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth a backup.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
-        let has_backups = change.by.is_some() && change.state.check_final_backups(application)?;
+        let has_backups = change.author.is_some() && change.state.check_final_backups(application)?;
         self.begin(change, has_backups.then_some(StepName::BackUp))
     }
 }
@@ -112,7 +112,7 @@ fn no_versions(application: &Application) -> Rejection {
 
 impl Transition<'_> {
     /// Sets the goal of everything in an application to absent.
-    pub(crate) fn abandon(&mut self, id: ApplicationId) {
+    pub(crate) fn set_goals_to_absent(&mut self, id: ApplicationId) {
         self.remember_deleted(id);
         let Some(application) = self.application(id) else {
             return;

@@ -64,7 +64,7 @@ pub struct Deploy {
     pub origin: Option<Origin>,
     /// The application of another workspace whose settings the version gets, as far as it lacks them.
     pub settings_of: Option<ApplicationId>,
-    /// Generated secrets, which the version gets as far as it lacks them.
+    /// Generated secrets. The version gets only the secrets that it does not have yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<VariableName, Sealed>,
     /// True for a safe update, even if the manifest does not ask for it.
@@ -72,7 +72,7 @@ pub struct Deploy {
     pub backs_up: bool,
 }
 
-/// What is needed to deploy a version again somewhere else.
+/// The data that is needed to deploy a version again somewhere else.
 #[derive(Clone, Debug)]
 pub struct DeployedSource {
     /// The text of the manifest.
@@ -293,7 +293,7 @@ impl Deploy {
             state: if package.is_some() { VersionState::Prepared } else { VersionState::New },
             package,
             created: change.now(),
-            by: change.by.clone(),
+            deployed_by: change.author.clone(),
             quantities: self.spec.instance_types.iter().map(|spec| (spec.name.clone(), spec.quantity)).collect(),
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),

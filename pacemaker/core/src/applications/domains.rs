@@ -171,11 +171,11 @@ pub(super) fn type_that_answers<'version>(
     version: &'version Version,
     wanted: &InstanceTypeName,
 ) -> Option<&'version InstanceTypeName> {
-    let routed = routed(version);
+    let routed = public_type_names(version);
     routed.iter().find(|name| **name == wanted).copied().or_else(|| default_type(&routed))
 }
 
-fn routed(version: &Version) -> Vec<&InstanceTypeName> {
+fn public_type_names(version: &Version) -> Vec<&InstanceTypeName> {
     version.types().filter(|instance_type| instance_type.is_public()).map(|instance_type| &instance_type.name).collect()
 }
 
@@ -199,7 +199,7 @@ fn serving_type(
     wanted: Option<&InstanceTypeName>,
 ) -> Result<InstanceTypeName, Rejection> {
     let version = application.current_or_newest();
-    let routed = version.map(routed).unwrap_or_default();
+    let routed = version.map(public_type_names).unwrap_or_default();
     let declared =
         version.and_then(|version| version.types().find(|spec| spec.hostnames.contains(name))).map(|spec| &spec.name);
     if let (Some(wanted), Some(declared)) = (wanted, declared)

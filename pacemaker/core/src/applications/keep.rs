@@ -79,7 +79,7 @@ impl LogCommand for KeepPaths {
         {
             let application = application.clone();
             let version = version.clone();
-            self.release(change, application, version)?
+            self.begin_keeping_release(change, application, version)?
         } else {
             Outcome::Done
         };
@@ -128,7 +128,7 @@ impl KeepPaths {
     }
 
     /// Begins a release of the current version that keeps the paths. `application` is a copy.
-    fn release(
+    fn begin_keeping_release(
         &self,
         change: &mut Transition<'_>,
         mut application: Application,
@@ -151,7 +151,7 @@ impl KeepPaths {
 
         let summary = format!("keeps {}", self.describe());
         let outcome = change.begin_renewal(self.application, version, summary)?;
-        change.bind(self.application, application.data_node);
+        change.bind_versions_to_node(self.application, application.data_node);
         Ok(outcome)
     }
 }
@@ -178,7 +178,7 @@ impl Version {
             instance_type.exclusive |= instance_type.overlap.is_some();
         }
 
-        // If the version has no services yet, they are all created before it starts.
+        // If the version has no services yet, all of its services are created before the version starts.
         let has_services = self.credentials.is_some() || !self.instances.is_empty();
         if has_services {
             for service in spec.services.iter().skip(self.spec.services.len()) {
@@ -370,7 +370,7 @@ impl State {
 
 impl Transition<'_> {
     /// Binds all versions with directories to a node.
-    fn bind(&mut self, id: ApplicationId, node: Option<NodeId>) {
+    fn bind_versions_to_node(&mut self, id: ApplicationId, node: Option<NodeId>) {
         let key = node.and_then(|node| self.state.nodes.get(&node)).map(|record| record.node.description.key.clone());
         if let Some(application) = self.application(id)
             && key.is_some()
@@ -427,7 +427,7 @@ impl Transition<'_> {
         application.handover = true;
         application.has_files = true;
         let node = application.data_node;
-        self.bind(target.application, node);
+        self.bind_versions_to_node(target.application, node);
     }
 
     /// Lets versions run again whose instances have stopped. Instances that are not on the node with the files are
@@ -448,7 +448,7 @@ impl Transition<'_> {
                     continue;
                 }
                 if is_elsewhere && instance.assigned {
-                    self.expose(instance_id, Exposure::Out);
+                    self.set_exposure(instance_id, Exposure::Out);
                     self.set_goal(instance_id, InstanceGoal::Registered, false);
                 }
             }

@@ -81,11 +81,11 @@ impl LogCommand for DropVersions {
 /// Forgets a deleted application before its week is over, so that its package can go. Its final backups stay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetDeleted {
-    /// Its workspace.
+    /// The deleted application's workspace.
     pub workspace: WorkspaceId,
-    /// Its name.
+    /// The deleted application's name.
     pub name: ApplicationName,
-    /// The end of its week, which distinguishes it from others of the same name.
+    /// The end of the week for which the deleted application is kept. Distinguishes applications of the same name.
     pub expires: Timestamp,
 }
 

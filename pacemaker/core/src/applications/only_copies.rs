@@ -17,7 +17,7 @@ use crate::state::State;
 const NAMED_MAX: usize = 20;
 
 impl Application {
-    /// True if one of its processes may have written to its directories.
+    /// True if one of the application's processes may have written to its directories.
     pub(crate) fn may_have_written(&self) -> bool {
         self.has_files || self.versions.values().any(|version| !version.instances.is_empty())
     }

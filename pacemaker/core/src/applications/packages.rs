@@ -36,7 +36,7 @@ impl LogCommand for CommitPackage {
         None
     }
 
-    /// Adds the package to the store, or renews its age. Its author may deploy it.
+    /// Adds the package to the store, or renews its age. The command's author may then deploy the package.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let PackageReference { digest, size } = &self.package;
         let now = change.now();
@@ -65,7 +65,7 @@ impl LogCommand for CommitPackage {
         record.committed = now;
         record.was_used = false;
 
-        if records_uploaders && let Some(uploader) = change.by.clone() {
+        if records_uploaders && let Some(uploader) = change.author.clone() {
             record.uploaders.retain(|earlier| *earlier != uploader);
             record.uploaders.push(uploader);
             let surplus = record.uploaders.len().saturating_sub(UPLOADERS_MAX);

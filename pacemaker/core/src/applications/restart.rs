@@ -90,7 +90,7 @@ impl Transition<'_> {
             spec: self.state.with_workspace(&application, &version.spec),
             state: VersionState::Prepared,
             created: self.now(),
-            by: self.by.clone(),
+            deployed_by: self.author.clone(),
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
             workspace_secrets: self.state.secrets_from_workspace(&application, &version.spec),

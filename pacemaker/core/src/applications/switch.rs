@@ -30,7 +30,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Begins the handover of exclusive types: those of the old version must stop now.
+    /// Begins the handover of exclusive types: the exclusive instances of the old version must stop now.
     pub(crate) fn begin_handover(&mut self, id: ApplicationId) {
         self.enter_phase(id, SwitchPhase::Handover);
         if let Some(application) = self.application(id)

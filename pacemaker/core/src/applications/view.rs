@@ -91,7 +91,7 @@ impl State {
             state: version.state,
             is_current: application.current == Some(version.number),
             created: version.created,
-            by: version.by.clone(),
+            by: version.deployed_by.clone(),
             repeats: version.repeats,
             change: version.change.clone(),
             changed_variables: version.changed_variables.clone(),

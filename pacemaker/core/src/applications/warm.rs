@@ -14,7 +14,7 @@ use crate::transition::Transition;
 impl Transition<'_> {
     /// Keeps the previous version warm, and stops the version that was warm before it. After a restart or a safe
     /// update, the old processes are stopped instead, and the warm version stays.
-    pub(crate) fn retire(&mut self, id: ApplicationId) {
+    pub(crate) fn retire_previous_version(&mut self, id: ApplicationId) {
         let until = self.now().after(self.state.settings().watch_window);
         let Some(application) = self.state.applications.get(&id) else {
             return;

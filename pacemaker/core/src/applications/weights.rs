@@ -30,7 +30,7 @@ pub use self::verdict::{WINDOW, more_errors, regression};
 pub struct WeighVersion {
     /// The release.
     pub target: VersionTarget,
-    /// Its share.
+    /// The version's share of the visitors.
     pub percent: u32,
 }
 
@@ -181,7 +181,7 @@ impl Application {
 pub struct RunningCanary {
     /// The release and its weight.
     pub canary: Canary,
-    /// Its failure, if the release keeps crashing.
+    /// The reason for the crashes, if the release keeps crashing.
     pub crash_reason: Option<String>,
 }
 

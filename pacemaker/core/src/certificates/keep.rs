@@ -26,7 +26,7 @@ pub struct KeepCertificate {
 /// Removes a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveCertificate {
-    /// One of its hostnames.
+    /// One of the certificate's hostnames.
     pub name: String,
     /// If set, certificates that expire after this time are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,9 +36,9 @@ pub struct RemoveCertificate {
 /// Makes a certificate due for renewal, because its authority asks for that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewEarly {
-    /// One of its hostnames.
+    /// One of the certificate's hostnames.
     pub name: String,
-    /// Its expiry, which distinguishes it from its successor.
+    /// The certificate's expiry, which distinguishes it from its successor.
     pub until: Timestamp,
 }
 

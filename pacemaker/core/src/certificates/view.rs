@@ -10,7 +10,7 @@ use crate::state::State;
 
 /// A certificate that is needed, and overdue for renewal.
 pub(crate) struct ExpiringCertificate {
-    /// Its hostnames, separated by commas.
+    /// The certificate's hostnames, separated by commas.
     pub(crate) hostnames: String,
     /// The sentence that says when it expires, and what to do.
     pub(crate) sentence: String,

@@ -52,8 +52,8 @@ impl LogCommand for ChangeWorkspace {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let before = change.state.find_workspace(&self.workspace)?;
         let mut workspace = before.clone();
-        edit(&mut workspace.tags, &self.change.tags);
-        edit(&mut workspace.variables, &self.change.variables);
+        apply_entry_changes(&mut workspace.tags, &self.change.tags);
+        apply_entry_changes(&mut workspace.variables, &self.change.variables);
         workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
         let secrets = self.secrets_after(change.state, &mut workspace)?;
 
@@ -117,7 +117,7 @@ fn visible_secret(name: &VariableName) -> String {
     )
 }
 
-fn edit<K: Clone + Ord, V: Clone>(entries: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
+fn apply_entry_changes<K: Clone + Ord, V: Clone>(entries: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
     for (key, value) in changes {
         match value {
             Some(value) => entries.insert(key.clone(), value.clone()),

@@ -20,14 +20,14 @@ pub(crate) struct DraftChange {
 impl State {
     /// Prepares the entry of a command, if the command belongs in the audit log. This happens before the command is
     /// applied, while the things that it deletes still have names.
-    pub(crate) fn draft_change(&self, command: &Command, by: &Author, ctx: &ApplyContext) -> Option<DraftChange> {
+    pub(crate) fn draft_change(&self, command: &Command, author: &Author, ctx: &ApplyContext) -> Option<DraftChange> {
         let AuditMessage { scope, text, is_private, creates } = command.rules().audit(self)?;
         let (workspace, application) = self.scope_names(scope);
 
         let change = Change {
             index: ctx.index,
             at: ctx.now,
-            by: by.clone(),
+            author: author.clone(),
             place: scope,
             within: None,
             is_private,

@@ -99,16 +99,16 @@ impl Command {
         Self::Once(Once { key: key.into(), command: Box::new(self), fingerprint: None, by: None, story: None })
     }
 
-    /// The command with its author, if it has a key.
+    /// Sets the command's author, if the command has an idempotency key.
     #[must_use]
-    pub fn with_author(mut self, by: Option<Author>) -> Self {
+    pub fn with_author(mut self, author: Option<Author>) -> Self {
         if let Self::Once(once) = &mut self {
-            once.by = by;
+            once.by = author;
         }
         self
     }
 
-    /// The command with the story of its job, if it has a key.
+    /// Sets the story of the command's job, if the command has an idempotency key.
     #[must_use]
     pub fn with_story(mut self, mut story: JobStory) -> Self {
         if let Self::Once(once) = &mut self {

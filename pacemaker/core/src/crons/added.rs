@@ -13,7 +13,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Adds a cron to those of the manifest.
+/// Adds a cron to an application, in addition to the crons of its manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddCron {
     /// The application.
@@ -96,7 +96,7 @@ impl AddCron {
 pub struct RemoveCron {
     /// The application.
     pub application: ApplicationId,
-    /// `TYPE/NAME`, or the name alone if only one added cron has it.
+    /// `TYPE/NAME`, or the name alone if only one added cron has that name.
     pub cron: String,
 }
 

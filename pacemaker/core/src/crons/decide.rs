@@ -93,9 +93,9 @@ impl Transition<'_> {
             CronDecision::Miss { application, cron, after, first, last, count, had_no_room } => {
                 let slot = Slot { application: *application, cron, after: *after, scheduled: *first };
                 let phase = if *had_no_room { RunPhase::Skipped(SkipReason::NoRoom) } else { RunPhase::Missed };
-                self.miss(at, slot, SlotRange { last: *last, count: *count }, phase);
+                self.record_missed_slots(at, slot, SlotRange { last: *last, count: *count }, phase);
             }
-            CronDecision::Claim { run } => return self.claim(command, *run),
+            CronDecision::Claim { run } => return self.begin_next_attempt(command, *run),
             CronDecision::Lose { run, attempt } => self.give_up(at, *run, *attempt),
             CronDecision::Rewind { application, cron, from, to } => self.rewind(*application, cron, *from, *to),
             CronDecision::Wait { application, since } => self.wait(at, *application, *since),
@@ -160,7 +160,7 @@ impl Transition<'_> {
     }
 
     /// Records slots that passed undecided.
-    fn miss(&mut self, at: Timestamp, slot: Slot<'_>, SlotRange { last, count }: SlotRange, phase: RunPhase) {
+    fn record_missed_slots(&mut self, at: Timestamp, slot: Slot<'_>, SlotRange { last, count }: SlotRange, phase: RunPhase) {
         let message = if phase != RunPhase::Missed {
             NO_CAPACITY
         } else if count >= CRON_MISSED_COUNTED {
@@ -192,7 +192,7 @@ impl Transition<'_> {
     }
 
     /// Begins the next attempt of a run, with the definition in the current version.
-    fn claim(&mut self, command: &DecideCrons, id: RunId) -> Option<CronGrant> {
+    fn begin_next_attempt(&mut self, command: &DecideCrons, id: RunId) -> Option<CronGrant> {
         let run = self.state.cron_runs.get(&id)?;
         if !self.state.may_claim_cron_run(run, command.at) {
             return None;

@@ -90,8 +90,8 @@ struct CronPlanBuilder<'a> {
     started: BTreeMap<ApplicationId, u64>,
     started_total: u64,
     /// How many more requests this plan may begin, whether they need capacity or replace others.
-    allowed: usize,
-    checks: u32,
+    requests_left: usize,
+    checked_slot_count: u32,
     shortages: Shortages,
     /// True if something that is due lacks capacity.
     waits: bool,
@@ -125,10 +125,10 @@ impl CronPlanner {
 
         self.give_up_lost(&mut new_plan, leader, dead_nodes);
         Self::rewind_runs(&mut new_plan);
-        Self::claim(&mut new_plan);
+        Self::claim_due_attempts(&mut new_plan);
         self.decide(&mut new_plan);
 
-        if new_plan.allowed == 0 {
+        if new_plan.requests_left == 0 {
             new_plan.shortages.record(None, wall, wall);
         }
         let next_report = new_plan.report_shortages();
@@ -218,8 +218,8 @@ impl<'a> CronPlanBuilder<'a> {
             capacity,
             started: BTreeMap::new(),
             started_total: 0,
-            allowed: REQUESTS_MAX,
-            checks: 0,
+            requests_left: REQUESTS_MAX,
+            checked_slot_count: 0,
             shortages: Shortages::default(),
             waits: false,
             is_partial: false,
@@ -228,17 +228,17 @@ impl<'a> CronPlanBuilder<'a> {
 
     /// True if there may be no room for two more decisions, or no more requests may begin.
     fn is_full(&self) -> bool {
-        self.allowed == 0 || self.decisions.len().saturating_add(2) > CRON_DECISIONS_MAX
+        self.requests_left == 0 || self.decisions.len().saturating_add(2) > CRON_DECISIONS_MAX
     }
 
     /// Adds a decision that begins a request.
     fn begin(&mut self, decision: CronDecision) {
-        self.allowed = self.allowed.saturating_sub(1);
+        self.requests_left = self.requests_left.saturating_sub(1);
         self.decisions.push(decision);
     }
 
     fn is_over_budget(&self) -> bool {
-        self.checks >= CHECKS_MAX
+        self.checked_slot_count >= CHECKS_MAX
     }
 
     fn record_shortage(&mut self, application: ApplicationId) {

@@ -38,7 +38,7 @@ impl LogCommand for ReportCronRuns {
 
         let mut stale = Vec::new();
         for report in &self.reports {
-            if accepts(change.state, self.runner, report) {
+            if accepts_report(change.state, self.runner, report) {
                 change.end_attempt(
                     report.run,
                     &AttemptEnd {
@@ -61,7 +61,7 @@ impl LogCommand for ReportCronRuns {
 
 /// Accepts the first report of the latest attempt from the pacemaker that made it, and late reports of attempts that
 /// were given up.
-fn accepts(state: &State, runner: NodeId, report: &CronReport) -> bool {
+fn accepts_report(state: &State, runner: NodeId, report: &CronReport) -> bool {
     let Some(run) = state.cron_runs.get(&report.run) else {
         return false;
     };

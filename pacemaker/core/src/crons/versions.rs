@@ -1,4 +1,4 @@
-//! The crons of an application, which are those of its current version and those that users have added.
+//! The crons of an application: the crons of its current version, and the crons that users have added.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -51,7 +51,7 @@ pub enum ArchiveEvent {
         after: LogHead,
         /// The stored log.
         file: Backup,
-        /// True if it also contains the chain's unmerged files, and replaces them.
+        /// True if the new file also contains the chain's unmerged files, and replaces them.
         merges: bool,
         /// The new head.
         head: LogHead,
@@ -64,7 +64,7 @@ pub enum ArchiveEvent {
     Status(Option<String>),
     /// The index is in this object from now on.
     Indexed(BackupLocation),
-    /// The index has these chains, which go further than those in the state.
+    /// The index has these chains, which go further than the chains in the state.
     Found(Vec<Chain>),
 }
 

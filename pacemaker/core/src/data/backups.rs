@@ -60,7 +60,7 @@ pub struct OrderBackup {
     pub service: ServiceName,
     /// The action.
     pub task: BackupTask,
-    /// The service that the backup belongs to, if the backup is that of another service.
+    /// The service that the backup belongs to, if that is another service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<ServiceReference>,
 }
@@ -184,7 +184,7 @@ impl Application {
 impl Transition<'_> {
     /// Gives an order its number and its author, makes it the service's present order, and begins its job.
     pub(crate) fn submit_order(&mut self, id: ApplicationId, service: &ServiceName, order: BackupOrder) {
-        let by = self.by.clone();
+        let requested_by = self.author.clone();
         // Replaced data is kept under the order's number, so a cluster that was recovered from an older copy must not
         // reuse a number. That is why the number is at least the present time.
         let keeps_replaced = self.state.supports(Feature::ReplacedData);
@@ -197,7 +197,7 @@ impl Transition<'_> {
 
         if let Some(backups) = self.backups(id, service) {
             backups.orders = backups.orders.saturating_add(1).max(minimum);
-            backups.wanted = Some(BackupOrder { order: backups.orders, by, ..order });
+            backups.wanted = Some(BackupOrder { order: backups.orders, requested_by, ..order });
             let number = backups.orders;
             self.begin_data_job(kind, id, service, Some(number));
         }

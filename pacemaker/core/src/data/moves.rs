@@ -375,7 +375,7 @@ impl RecordBackup {
 
 impl Transition<'_> {
     pub(super) fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
-        let by = self.by.clone();
+        let requested_by = self.author.clone();
         let has_one_pass = !self.state.supports(Feature::LiveMoves);
         if let Some(owner) = self.application(id) {
             owner.is_held = has_one_pass;
@@ -383,7 +383,7 @@ impl Transition<'_> {
             backups.orders = backups.orders.saturating_add(1);
             backups.wanted = Some(BackupOrder {
                 order: backups.orders,
-                by,
+                requested_by,
                 ..BackupOrder::new(OrderKind::Move { moves, packed: None })
             });
         }
@@ -438,7 +438,7 @@ impl Transition<'_> {
                 self.state.instances.get(&instance).is_some_and(|instance| instance.assigned && instance.node != to);
             if is_elsewhere {
                 // There is nothing to drain: the application is stopped, or never ran on this node.
-                self.expose(instance, Exposure::Out);
+                self.set_exposure(instance, Exposure::Out);
                 self.set_goal(instance, InstanceGoal::Registered, false);
             }
         }

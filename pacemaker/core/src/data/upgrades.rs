@@ -57,7 +57,7 @@ pub struct RecordUpgrade {
     pub order: u64,
     /// The step that has ended.
     pub step: UpgradeStep,
-    /// Its outcome.
+    /// The step's outcome.
     pub outcome: UpgradeOutcome,
 }
 
@@ -87,9 +87,9 @@ impl LogCommand for UpgradeServer {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let by = change.by.clone();
+        let requested_by = change.author.clone();
         let service = &self.service;
-        let server = change.state.upgradable(self.application, service, Some(self))?;
+        let server = change.state.find_upgradable_server(self.application, service, Some(self))?;
 
         let undoes = match server.last_upgrade() {
             Some((number, last)) if self.undo && now < last.expires => Some(number),
@@ -118,7 +118,7 @@ impl LogCommand for UpgradeServer {
             versions: MajorVersions::default(),
             last_backup: 0,
             failure: None,
-            by,
+            requested_by,
         };
 
         let id = server.id;
@@ -223,7 +223,7 @@ impl Transition<'_> {
         if let Some(backups) = self.backups(serves.application, &serves.service) {
             upgrade.last_backup = backups.last;
             if let Some(wanted) = &mut backups.wanted {
-                wanted.by.clone_from(&upgrade.by);
+                wanted.requested_by.clone_from(&upgrade.requested_by);
             }
         }
 
@@ -345,7 +345,7 @@ impl State {
 
     /// The managed server of a service, if it has major versions and is idle. With a standby, `request` must be a
     /// minor update.
-    pub(super) fn upgradable(
+    pub(super) fn find_upgradable_server(
         &self,
         application: ApplicationId,
         service: &ServiceName,

@@ -10,7 +10,7 @@ use common::time::Timestamp;
 
 use super::compare::Effect;
 use super::define::{Define, Operation};
-use super::release_effects::{ReleaseChange, unpromoted};
+use super::release_effects::{ReleaseChange, unpromoted_release_note};
 use super::returning::silenced_channels;
 use super::risks::{endangered_data, opened_access};
 use crate::command::{Command, ReturnToPoint};
@@ -160,7 +160,7 @@ impl Baseline {
             if switches {
                 effects.extend(change.switch_effects());
             } else if new_job.is_some_and(|job| job.kind == JobKind::Deploy) {
-                effects.extend(started.map(unpromoted));
+                effects.extend(started.map(unpromoted_release_note));
             }
         }
 

@@ -88,14 +88,14 @@ impl LogCommand for Define {
         if state.definition_of(&application) != *self.before {
             return Err(stale(format!("`{}` was changed at the same time: try again", self.application)));
         }
-        let defined = state.with_definition(application, &self.wanted, change.by.as_deref())?;
+        let defined = state.with_definition(application, &self.wanted, change.author.as_deref())?;
         if let Operation::Transfer(source) = self.operation {
             state.check_transfer(&defined, source)?;
         }
 
         let outcome = match &self.wanted.code {
             Some(code) if self.needs_release() => {
-                let outcome = self.release(change, code)?;
+                let outcome = self.deploy_code(change, code)?;
                 change.observe_deployment(&outcome, self.observation.as_ref());
                 outcome
             }
@@ -154,7 +154,7 @@ impl Define {
             Operation::Follow(_) => "followed its original".to_owned(),
             Operation::Transfer(DataSource::Published(_)) => "published it from another workspace".to_owned(),
             Operation::Transfer(DataSource::Previewed(_)) => "copied the data of its original".to_owned(),
-            Operation::Transfer(DataSource::FinalBackups) => super::deleted::UNDELETED.to_owned(),
+            Operation::Transfer(DataSource::FinalBackups) => super::deleted::UNDELETE_DESCRIPTION.to_owned(),
         }
     }
 
@@ -183,7 +183,7 @@ impl Define {
     }
 
     /// Deploys the wanted code with the wanted settings.
-    fn release(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
+    fn deploy_code(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
         let settings = settings_of(&self.wanted.variables)?;
         let outcome = self.deployment(code).apply(change)?;
         let Outcome::Job { application: id, version: number, .. } = outcome else {

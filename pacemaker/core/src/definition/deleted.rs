@@ -15,7 +15,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 /// The description of a release that undoes a deletion.
-pub(super) const UNDELETED: &str = "undid its deletion";
+pub(super) const UNDELETE_DESCRIPTION: &str = "undid its deletion";
 
 impl State {
     /// The definition with which a deleted application comes back.
@@ -29,7 +29,7 @@ impl State {
         // An application whose undeletion has failed is still stopped, and has only the releases of such attempts.
         let is_failed_attempt = |application: &Application| {
             application.stopped == Some(Stopped::All)
-                && application.versions.values().all(|version| version.change.as_deref() == Some(UNDELETED))
+                && application.versions.values().all(|version| version.change.as_deref() == Some(UNDELETE_DESCRIPTION))
         };
         if existing.is_some_and(|application| application.current.is_some() && !is_failed_attempt(application)) {
             return Err(RejectionCode::VersionState.with(format!(
@@ -97,7 +97,8 @@ impl Transition<'_> {
             deleted.remove(position);
         }
 
-        // Replace `UNDELETED`, so that `undeleted` does not mistake the application for a failed attempt later.
+        // Replace `UNDELETE_DESCRIPTION`, so that `undeleted` does not mistake the application for a failed attempt
+        // later.
         for version in applications.get_mut(&id).into_iter().flat_map(|application| application.versions.values_mut()) {
             version.change = Some("came back after its deletion".to_owned());
         }

@@ -14,7 +14,7 @@ use crate::records::definitions::Definition;
 use crate::state::State;
 
 /// The note about a release that is deployed without being promoted.
-pub(super) fn unpromoted(version: &Version) -> Effect {
+pub(super) fn unpromoted_release_note(version: &Version) -> Effect {
     let text = if version.types().any(|spec| spec.exclusive && spec.is_public()) {
         "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
     } else {

@@ -170,7 +170,7 @@ impl Transition<'_> {
     ) -> Result<(), Rejection> {
         let application = self.state.find_application(id)?;
         let before = self.state.definition_of(application);
-        let defined = self.state.with_definition(application.clone(), wanted, self.by.as_deref())?;
+        let defined = self.state.with_definition(application.clone(), wanted, self.author.as_deref())?;
 
         let mut release = self.state.release_for(application, wanted)?;
         if !lenders.is_empty() {

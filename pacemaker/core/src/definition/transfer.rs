@@ -160,7 +160,7 @@ impl Transition<'_> {
         for (id, mut transfer) in self.state.transfers.clone() {
             let result = match self.state.jobs.get(&transfer.job).and_then(JobRecord::step) {
                 Some(StepName::Restore) => {
-                    self.copy_data(id, &mut transfer).and_then(|()| self.complete(id, &transfer))
+                    self.copy_data(id, &mut transfer).and_then(|()| self.complete_transfer(id, &transfer))
                 }
                 Some(_) => continue,
                 None => Err(stale("the job has ended")),
@@ -240,7 +240,7 @@ impl Transition<'_> {
     }
 
     /// Ends a transfer whose data has been copied. A preview must still be scrubbed.
-    fn complete(&mut self, id: ApplicationId, transfer: &DataTransfer) -> Result<(), Rejection> {
+    fn complete_transfer(&mut self, id: ApplicationId, transfer: &DataTransfer) -> Result<(), Rejection> {
         match transfer.source {
             DataSource::Published(original) => {
                 self.state.check_transfer(self.state.find_application(id)?, transfer.source)?;

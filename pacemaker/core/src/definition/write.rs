@@ -134,7 +134,7 @@ impl State {
         let is_new = !self.applications.contains_key(&application.id);
         let existing: Vec<_> = self.shared_channels(application.id).map(|(_, channel)| channel).collect();
         let added = wanted.channels.iter().filter(|channel| !existing.contains(channel)).count();
-        let channels_of_author = self.channels().filter(|(_, channel)| channel.by.as_deref() == author).count();
+        let channels_of_author = self.channels().filter(|(_, channel)| channel.added_by.as_deref() == author).count();
         let override_sizes =
             wanted.overrides.values().flatten().map(|(key, value)| key.len().saturating_add(value.len()));
 

@@ -67,10 +67,10 @@ impl LogCommand for Deployment {
         }
         if let Some(wanted) = self.changed_definition() {
             // Only the checks are needed here: `complete` stores the parts that a deployment can change.
-            state.with_definition(application, &wanted, change.by.as_deref())?;
+            state.with_definition(application, &wanted, change.author.as_deref())?;
         }
 
-        let outcome = self.release.apply_with(change, |application, version| self.complete(application, version))?;
+        let outcome = self.release.apply_with(change, |application, version| self.store_definition(application, version))?;
         change.observe_deployment(&outcome, self.observation.as_ref());
         Ok(outcome)
     }
@@ -84,7 +84,7 @@ impl Deployment {
     }
 
     /// Stores the new parts of the definition in the application, and in the version that the release has created.
-    fn complete(&self, application: &mut Application, version: &mut Version) -> Result<(), Rejection> {
+    fn store_definition(&self, application: &mut Application, version: &mut Version) -> Result<(), Rejection> {
         // The version already has the settings that a promotion copies.
         let mut variables = variables_of(&version.settings);
         variables.extend(self.wanted.variables.clone());

@@ -25,7 +25,7 @@ pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
     pub(super) request: &'a DeploymentRequest,
     pub(super) surroundings: Surroundings<'a>,
-    /// The application as it is; blank if it is new.
+    /// The application before the deployment. Blank if the application is new.
     pub(super) application: Application,
     /// The definition before the deployment.
     pub(super) before: Definition,
@@ -72,7 +72,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds a notice about a decision. `topic` takes the place of a path in the manifest.
-    pub(super) fn notice(&mut self, topic: &str, message: String) {
+    pub(super) fn add_notice(&mut self, topic: &str, message: String) {
         self.notices.push(Notice::general(topic, message));
     }
 

@@ -35,9 +35,9 @@ pub type ResolvedImages = BTreeMap<ImageLookup, ResolvedImage>;
 /// An image as its registry describes it.
 #[derive(Clone, Debug)]
 pub struct ResolvedImage {
-    /// Its digest.
+    /// The image's digest.
     pub digest: String,
-    /// Its configuration.
+    /// The image's configuration.
     pub config: ImageConfig,
 }
 
@@ -80,7 +80,7 @@ impl Draft<'_> {
 
         let settings = ImageSettings::of(self.state, &self.application, &self.wanted.variables);
         for (instance_type, template) in image_templates(&self.manifest) {
-            let image = settings.fill(&instance_type, &template, self.surroundings.open)?;
+            let image = settings.fill_template(&instance_type, &template, self.surroundings.open)?;
             let filled = with_image(&self.manifest, &instance_type, &image);
             self.manifest =
                 filled.ok_or_else(|| invalid(format!("`{instance_type}` has `image_template` without `image`")))?;
@@ -121,7 +121,7 @@ impl Draft<'_> {
         }
 
         for message in self.describe_images() {
-            self.notice(NOTICE_KEY, message);
+            self.add_notice(NOTICE_KEY, message);
         }
         Ok(())
     }
@@ -192,7 +192,7 @@ impl ImageSettings {
         Self(shared.chain(settings.clone()).collect())
     }
 
-    fn fill(
+    fn fill_template(
         &self,
         instance_type: &InstanceTypeName,
         template: &str,
@@ -251,7 +251,7 @@ impl State {
         let is_changed = |name: &String| before.variables.get(name) != wanted.variables.get(name);
         templates.retain(|_, template| names(template).iter().any(is_changed));
         for (instance_type, template) in templates {
-            let image = values.fill(&instance_type, &template, open)?;
+            let image = values.fill_template(&instance_type, &template, open)?;
             let current_image = current.instance_type(&instance_type).and_then(InstanceTypeSpec::image_reference);
             if current_image != Some(image.as_str()) {
                 wanted.set_image(&instance_type, &image)?;

@@ -97,7 +97,7 @@ impl Draft<'_> {
             state.check_space_to_keep(reports, self.application.id)?;
         }
         if !new.is_empty() {
-            self.notice(keep::KEY, self.describe_decision(&new, obstacle));
+            self.add_notice(keep::KEY, self.describe_decision(&new, obstacle));
         }
 
         Ok(())

@@ -24,7 +24,7 @@ impl Draft<'_> {
         }
 
         let missing: Vec<_> =
-            self.request.options.suggested_services.iter().filter(|service| self.lacks(service)).collect();
+            self.request.options.suggested_services.iter().filter(|service| self.lacks_service(service)).collect();
         for SuggestedService { name, plugin, env, version } in missing {
             let title = service::database(plugin.as_str()).map_or(plugin.as_str(), |database| database.title);
             let mut service = ServiceSpec::new(name.clone(), plugin.clone());
@@ -46,14 +46,14 @@ impl Draft<'_> {
                 self.wanted.services.push(service);
                 format!("adding the service `{name}`, a {title}")
             };
-            self.notice(SERVICES_KEY, message);
+            self.add_notice(SERVICES_KEY, message);
         }
 
         self.spec.add_services(&self.wanted.services);
     }
 
     /// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
-    fn lacks(&self, suggested: &SuggestedService) -> bool {
+    fn lacks_service(&self, suggested: &SuggestedService) -> bool {
         let application = &self.application;
         let plugin = suggested.plugin.as_str();
 

@@ -78,7 +78,7 @@ impl Draft<'_> {
                 "`.env` differs from settings that do not follow it, which stay as they are: {keys}; \
                  `pm env set {application} NAME` changes one"
             );
-            self.notice(SETTINGS_KEY, text);
+            self.add_notice(SETTINGS_KEY, text);
         }
 
         // This only checks the names, the values and the limits.

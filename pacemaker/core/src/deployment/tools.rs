@@ -39,7 +39,7 @@ impl Draft<'_> {
         if content.package.is_none() && left_out.iter().any(|tool| declared.contains(&tool.name)) {
             let text =
                 "this cluster does not fetch toolchains, so the programs of its nodes are used instead of `tools`";
-            self.notice(TOOLS_KEY, text.to_owned());
+            self.add_notice(TOOLS_KEY, text.to_owned());
         }
 
         Ok(())

@@ -14,9 +14,9 @@ use crate::records::instances::Exposure;
 use crate::state::State;
 
 /// The silence after which an instance is suspected, unless its manifest has `timeouts.answer`.
-const SILENCE: Span = Span::seconds(30);
-/// That silence for a release that has just become current, where a hang is more likely than a long export.
-const NEW_SILENCE: Span = Span::seconds(15);
+const SILENCE_LIMIT: Span = Span::seconds(30);
+/// The silence limit for a release that has just become current, where a hang is more likely than a long export.
+const NEW_RELEASE_SILENCE_LIMIT: Span = Span::seconds(15);
 const SILENCE_MIN: Span = Span::seconds(5);
 
 /// Fewer requests can be one visitor's slow report.
@@ -62,7 +62,7 @@ impl State {
                 continue;
             }
 
-            let default_limit = if self.watch_of(instance.application).is_some() { NEW_SILENCE } else { SILENCE };
+            let default_limit = if self.watch_of(instance.application).is_some() { NEW_RELEASE_SILENCE_LIMIT } else { SILENCE_LIMIT };
             if silence >= spec.timeouts.answer.unwrap_or(default_limit).max(SILENCE_MIN) {
                 suspects
                     .entry(instance.application)

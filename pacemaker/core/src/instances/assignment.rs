@@ -37,7 +37,7 @@ pub(crate) struct Environment {
 }
 
 impl State {
-    /// What a node should run. `term` is the leader's.
+    /// Returns the assignment that a node should run. `term` is the leader's term.
     pub fn assignment(&self, node: NodeId, term: u64) -> Option<Assignment> {
         let record = self.nodes.get(&node)?;
 

@@ -36,34 +36,34 @@ const ASSUMED_MEMORY_BYTES: u64 = 128 << 20;
 /// The assumed processor time of such an instance, in thousandths of a core.
 const ASSUMED_CPU_MILLI: u64 = 100;
 /// Memory and processor time are compared in this many steps, so that noise does not decide.
-const STEPS: u64 = 8;
+const LOAD_STEP_COUNT: u64 = 8;
 /// The load of a machine that has not reported any.
-const UNKNOWN_STEP: u64 = STEPS / 2;
+const UNKNOWN_STEP: u64 = LOAD_STEP_COUNT / 2;
 
 /// The load of a node, independent of what is to be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct NodeLoad {
     memory: u64,
     cpu: u64,
-    instances: usize,
+    instance_count: usize,
 }
 
 impl NodeLoad {
-    fn of(load: Load, reserved: u64, starting: u64, instances: usize) -> Self {
-        let assumed = starting.saturating_mul(ASSUMED_MEMORY_BYTES);
-        let used_memory = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved);
-        let used_cpu = load.load_milli.saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
+    fn of(load: Load, reserved_bytes: u64, starting_count: u64, instance_count: usize) -> Self {
+        let assumed = starting_count.saturating_mul(ASSUMED_MEMORY_BYTES);
+        let used_memory = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved_bytes);
+        let used_cpu = load.load_milli.saturating_add(starting_count.saturating_mul(ASSUMED_CPU_MILLI));
         Self {
             memory: step(used_memory, load.memory_total),
             cpu: step(used_cpu, u64::from(load.cpus).saturating_mul(1_000)),
-            instances,
+            instance_count,
         }
     }
 }
 
-/// How much of `total` is used, on a scale from 0 to `STEPS`.
+/// How much of `total` is used, on a scale from 0 to `LOAD_STEP_COUNT`.
 fn step(used: u64, total: u64) -> u64 {
-    used.saturating_mul(STEPS).checked_div(total).unwrap_or(UNKNOWN_STEP).min(STEPS)
+    used.saturating_mul(LOAD_STEP_COUNT).checked_div(total).unwrap_or(UNKNOWN_STEP).min(LOAD_STEP_COUNT)
 }
 
 /// The cached data of a node.
@@ -74,23 +74,23 @@ struct Candidate {
     zone: Zone,
     load: Load,
     /// The memory that its instances may use by their limits, in bytes.
-    reserved: u64,
-    /// The generation at which `reserved` was counted.
+    reserved_bytes: u64,
+    /// The generation at which `reserved_bytes` was counted.
     changed: Generation,
-    starting: u64,
-    instances: usize,
+    starting_count: u64,
+    instance_count: usize,
 }
 
 impl Candidate {
     /// True if the disk has room for one more package of this size. Instances that are not running yet are assumed to
     /// need as much.
     fn has_disk_space(&self, package_bytes: u64) -> bool {
-        let count = self.starting.saturating_add(1);
+        let count = self.starting_count.saturating_add(1);
         self.load.has_space_for(package_bytes, count)
     }
 
     fn node_load(&self) -> NodeLoad {
-        NodeLoad::of(self.load, self.reserved, self.starting, self.instances)
+        NodeLoad::of(self.load, self.reserved_bytes, self.starting_count, self.instance_count)
     }
 }
 
@@ -137,7 +137,7 @@ impl Candidates {
         }
 
         self.chosen.remove(&id);
-        let Some(after) = self.candidate(state, reports, id) else {
+        let Some(after) = self.build_candidate(state, reports, id) else {
             self.nodes.remove(&id);
             self.suitable.clear();
             return;
@@ -169,7 +169,7 @@ impl Candidates {
         }
     }
 
-    fn candidate(&mut self, state: &State, reports: &NodeReports, id: NodeId) -> Option<Candidate> {
+    fn build_candidate(&mut self, state: &State, reports: &NodeReports, id: NodeId) -> Option<Candidate> {
         let node = state.nodes.get(&id)?;
 
         let cached = self.nodes.get(&id);
@@ -181,8 +181,8 @@ impl Candidates {
                 *self.zones.entry(zone).or_insert(count)
             }
         };
-        let reserved = match cached.filter(|cached| cached.changed == node.changed) {
-            Some(cached) => cached.reserved,
+        let reserved_bytes = match cached.filter(|cached| cached.changed == node.changed) {
+            Some(cached) => cached.reserved_bytes,
             None => state.reserved_on(node),
         };
 
@@ -192,10 +192,10 @@ impl Candidates {
             registered: node.registered,
             zone,
             load: load.unwrap_or_default(),
-            reserved,
+            reserved_bytes,
             changed: node.changed,
-            starting: state.starting_on(node),
-            instances: node.instances.len(),
+            starting_count: state.starting_on(node),
+            instance_count: node.instances.len(),
         })
     }
 }

@@ -157,7 +157,7 @@ impl State {
             ),
             (false, _) => failure.message.clone(),
         }];
-        lines.extend(quoted(&failure.output_tail));
+        lines.extend(quote_output(&failure.output_tail));
 
         if !is_running && self.desired_state(instance) == DesiredInstance::Running {
             lines.push(format!(
@@ -228,6 +228,6 @@ fn moving_line(instance: &Instance) -> Option<String> {
 }
 
 /// Marks lines of output, to distinguish them from the explanation.
-pub(crate) fn quoted(output: &str) -> impl Iterator<Item = String> {
+pub(crate) fn quote_output(output: &str) -> impl Iterator<Item = String> {
     output.lines().map(|line| format!("| {line}"))
 }

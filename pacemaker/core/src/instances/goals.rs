@@ -22,7 +22,7 @@ impl Transition<'_> {
         generation: Generation,
         goal: InstanceGoal,
     ) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         let is_wanted = match goal {
             InstanceGoal::Running => self.is_startable(id),
             InstanceGoal::Registered => {
@@ -34,7 +34,7 @@ impl Transition<'_> {
         }
 
         if goal == InstanceGoal::Registered {
-            self.expose(id, Exposure::Out);
+            self.set_exposure(id, Exposure::Out);
         }
         self.set_goal(id, goal, true);
         Ok(())
@@ -42,19 +42,19 @@ impl Transition<'_> {
 
     /// Removes an instance from the table, because it is about to be stopped.
     pub(crate) fn withdraw(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         let is_wanted = self.state.desired_state(&instance) == DesiredInstance::Running;
         if instance.exposure != Exposure::In || is_wanted {
             return Err(stale(format!("instance {id} must not be withdrawn")));
         }
 
-        self.expose(id, Exposure::Withdrawn);
+        self.set_exposure(id, Exposure::Withdrawn);
         Ok(())
     }
 
     /// Starts the drain limit for the last requests of an instance.
     pub(crate) fn begin_drain(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         if instance.exposure == Exposure::In || instance.draining_since.is_some() {
             return Err(stale(format!("instance {id} must not begin to drain")));
         }
@@ -70,7 +70,7 @@ impl Transition<'_> {
 
     /// Returns an instance to the table, because it is wanted again before it was stopped.
     pub(crate) fn restore(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         let is_wanted =
             self.state.desired_state(&instance) == DesiredInstance::Running && instance.goal == InstanceGoal::Running;
         if instance.exposure != Exposure::Withdrawn || !is_wanted {
@@ -79,13 +79,13 @@ impl Transition<'_> {
 
         let serves = matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost);
         let exposure = if serves { Exposure::In } else { Exposure::Out };
-        self.expose(id, exposure);
+        self.set_exposure(id, exposure);
         Ok(())
     }
 
     /// Removes an instance from the assignment: its heart stops it and deletes its directory.
     pub(crate) fn unassign(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         let is_removable = instance.assigned
             && instance.exposure != Exposure::In
             && self.state.desired_state(&instance) == DesiredInstance::Gone;
@@ -93,14 +93,14 @@ impl Transition<'_> {
             return Err(stale(format!("instance {id} must not be removed")));
         }
 
-        self.expose(id, Exposure::Out);
+        self.set_exposure(id, Exposure::Out);
         self.set_goal(id, InstanceGoal::Registered, false);
         Ok(())
     }
 
     /// Drops the record of an instance that its node has removed.
-    pub(crate) fn forget(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+    pub(crate) fn forget_instance(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
+        let instance = self.instance_if_unchanged(id, generation)?;
         if instance.assigned {
             return Err(stale(format!("instance {id} is still assigned")));
         }
@@ -110,7 +110,7 @@ impl Transition<'_> {
 
     /// Records that a lost instance of an exclusive type cannot be running.
     pub(crate) fn presume_stopped(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
-        let instance = self.fenced(id, generation)?;
+        let instance = self.instance_if_unchanged(id, generation)?;
         let is_lost = instance.seen.state == InstanceState::Lost;
         if !is_lost || instance.quiet || instance.wants_process() {
             return Err(stale(format!("instance {id} is not lost, or still wanted")));
@@ -125,7 +125,7 @@ impl Transition<'_> {
     }
 
     /// Returns the instance if it has not changed since the plan.
-    pub(crate) fn fenced(&self, id: InstanceId, generation: Generation) -> Result<Instance, Rejection> {
+    pub(crate) fn instance_if_unchanged(&self, id: InstanceId, generation: Generation) -> Result<Instance, Rejection> {
         match self.state.instances.get(&id) {
             None => Err(stale(format!("there is no instance {id}"))),
             Some(instance) if instance.generation != generation => Err(stale(format!(

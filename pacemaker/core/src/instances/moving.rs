@@ -102,11 +102,11 @@ impl State {
 /// The state of an instance that was told to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveProgress {
-    /// It waits for its replacement, or for its last requests.
+    /// The instance waits for its replacement, or for its last requests.
     Moving,
     /// It is gone.
     Moved,
-    /// Its replacement has failed.
+    /// The instance's replacement has failed.
     Staying,
 }
 

@@ -128,7 +128,7 @@ fn is_news(state: &State, instance: &Instance, seen: &ObservedState, report: &He
         return false;
     }
     if instance.wants_process() {
-        // It ran all the time, while its goal changed back and forth.
+        // The instance ran all the time, while its goal changed back and forth.
         return seen.state == InstanceState::Running && instance.exposure == Exposure::Out;
     }
 
@@ -143,7 +143,7 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
             continue;
         }
         let mut observed = ObservedState::from(instance);
-        observed.failure = observed.failure.as_ref().map(|failure| truncated(state, failure));
+        observed.failure = observed.failure.as_ref().map(|failure| truncate_failure(state, failure));
         observed.unready = unready_reason(state, instance);
         observed.is_overloaded = is_overloaded(state, report, instance.id);
         seen.insert(instance.id, observed);
@@ -190,7 +190,7 @@ impl Transition<'_> {
         assignment: Generation,
         seen: &ObservedState,
     ) -> Result<(), Rejection> {
-        let before = self.fenced(id, generation)?;
+        let before = self.instance_if_unchanged(id, generation)?;
         if seen.state == InstanceState::Lost {
             return Err(stale(format!("a heart cannot report instance {id} as lost")));
         }
@@ -200,7 +200,7 @@ impl Transition<'_> {
         }
         let index = self.index();
         let now = self.now();
-        let failure = seen.failure.as_ref().map(|failure| truncated(self.state, failure));
+        let failure = seen.failure.as_ref().map(|failure| truncate_failure(self.state, failure));
         let Some(instance) = self.instance(id) else {
             return Err(stale(format!("there is no instance {id}")));
         };
@@ -225,7 +225,7 @@ impl Transition<'_> {
             (exposure, InstanceState::Running) => exposure,
             (_, _) => Exposure::Out,
         };
-        self.expose(id, exposure);
+        self.set_exposure(id, exposure);
 
         // No retry would change the package, so a job that only installs it must not wait.
         let is_refused = self.state.supports(Feature::RefusedPackages)
@@ -259,7 +259,7 @@ impl Transition<'_> {
 }
 
 /// The failure that a heart reported, within the limits of the state.
-pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
+pub(crate) fn truncate_failure(state: &State, failure: &Failure) -> Failure {
     Failure {
         code: failure.code,
         message: truncate_message(&failure.message),

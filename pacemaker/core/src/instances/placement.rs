@@ -204,7 +204,7 @@ fn place_missing(
 ) {
     let state = new_plan.state;
     let missing = usize::try_from(desired.missing).unwrap_or(usize::MAX);
-    let count = missing.min(new_plan.remaining());
+    let count = missing.min(new_plan.remaining_capacity());
     if version.package.is_none() || count == 0 {
         return;
     }

@@ -94,7 +94,7 @@ impl Transition<'_> {
             left: Generation(0),
             left_at: now,
             draining_since: None,
-            // Its heart was never told to start it, or is told now.
+            // The heart was never told to start the instance, or is told now.
             quiet: goal == InstanceGoal::Registered,
             is_moving: false,
             confinement,

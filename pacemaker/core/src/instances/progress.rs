@@ -19,7 +19,7 @@ pub(crate) enum Level {
     Registered,
     /// It has a process.
     Started,
-    /// It has passed its start check.
+    /// The instance has passed its start check.
     Healthy,
 }
 
@@ -41,14 +41,14 @@ pub(crate) fn has_reached(state: &State, application: &Application, number: Vers
                     let is_installed = is_met(instance, InstanceGoal::Registered) && !application.has_holding_order();
                     level == Level::Placed || is_installed
                 }
-                Some(InstanceGoal::Running) => reaches(instance, level),
+                Some(InstanceGoal::Running) => has_reached_level(instance, level),
             })
             .count();
         reached_count >= quantity || version.untouched.contains(&spec.name)
     })
 }
 
-fn reaches(instance: &Instance, level: Level) -> bool {
+fn has_reached_level(instance: &Instance, level: Level) -> bool {
     match level {
         Level::Placed => true,
         Level::Registered => level_of(instance.seen.state) >= Some(Level::Registered),

@@ -82,8 +82,8 @@ impl<'a> RankedInstances<'a> {
         ranked.failing_nodes.extend(ranked.failing.iter().map(|instance| instance.node));
         ranked.can_move = ranked.is_moving && state.has_feasible_node(spec, &ranked.failing_nodes);
         if !ranked.can_move {
-            let staying = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
-            ranked.settled.extend(staying);
+            let unreplaced = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
+            ranked.settled.extend(unreplaced);
         }
 
         for kind in [&mut ranked.settled, &mut ranked.failing, &mut ranked.leaving, &mut ranked.lost] {
@@ -118,8 +118,8 @@ impl<'a> RankedInstances<'a> {
         let still_needed =
             |serving: usize, instances: &[&Instance]| instances.len().min(quantity.saturating_sub(serving));
         let leaving = still_needed(serving, &self.leaving);
-        let staying = count_serving(&self.failing, failing).saturating_add(count_serving(&self.leaving, leaving));
-        let lost = still_needed(serving.saturating_add(staying), &self.lost);
+        let still_serving = count_serving(&self.failing, failing).saturating_add(count_serving(&self.leaving, leaving));
+        let lost = still_needed(serving.saturating_add(still_serving), &self.lost);
         // Idle instances on a silent node wait there until it comes back.
         let idle = match goal {
             InstanceGoal::Running => 0,
@@ -128,10 +128,10 @@ impl<'a> RankedInstances<'a> {
 
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
-        desired.assign(&self.settled, &[(wanted, settled)]);
-        desired.assign(&self.failing, &[(wanted, failing)]);
+        desired.assign_goals(&self.settled, &[(wanted, settled)]);
+        desired.assign_goals(&self.failing, &[(wanted, failing)]);
         desired.assign_no_start(&self.leaving, goal, leaving);
-        desired.assign(&self.lost, &[(wanted, lost)]);
+        desired.assign_goals(&self.lost, &[(wanted, lost)]);
 
         let missing = shortfall.min(spares.saturating_sub(failing)).saturating_sub(idle);
         desired.finish(missing)
@@ -161,10 +161,10 @@ impl<'a> RankedInstances<'a> {
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
         let idle = settled.saturating_sub(running);
-        desired.assign(&retained, &[(wanted, running), (DesiredInstance::Registered, idle)]);
-        desired.assign(surplus, &[]);
+        desired.assign_goals(&retained, &[(wanted, running), (DesiredInstance::Registered, idle)]);
+        desired.assign_goals(surplus, &[]);
         desired.assign_no_start(&self.leaving, goal, leaving);
-        desired.assign(&self.lost, &[(wanted, lost)]);
+        desired.assign_goals(&self.lost, &[(wanted, lost)]);
 
         let missing = quantity.saturating_sub(settled).saturating_sub(lost);
         desired.finish(missing)
@@ -173,7 +173,7 @@ impl<'a> RankedInstances<'a> {
 
 impl<'a> DesiredType<'a> {
     /// Assigns goals to instances in order: each share is a goal and how many instances get it. The rest are removed.
-    fn assign(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
+    fn assign_goals(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
         let goals = shares
             .iter()
             .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
@@ -186,7 +186,7 @@ impl<'a> DesiredType<'a> {
         let (retained, rest) = instances.split_at(count.min(instances.len()));
         let goals = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
         self.wanted.extend(goals);
-        self.assign(rest, &[]);
+        self.assign_goals(rest, &[]);
     }
 
     fn finish(mut self, missing: usize) -> Self {

@@ -71,14 +71,14 @@ impl State {
         groups.retain(|group| self.may_move(group));
 
         for group in &mut groups {
-            while model.improve(group, Goal::Spread) {}
+            while model.try_move_instance(group, Goal::Spread) {}
         }
 
         // One move per type and round, so that large types do not do all the moving.
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
             for group in &mut groups {
-                has_moved |= model.improve(group, Goal::Level);
+                has_moved |= model.try_move_instance(group, Goal::Level);
             }
         }
 
@@ -91,7 +91,7 @@ impl State {
         let mut model = Model::of(self, reports, &groups);
         let group = groups.iter_mut().find(|group| group.key() == *key)?;
 
-        if self.may_move(group) && model.improve(group, Goal::Spread) { model.moves.pop() } else { None }
+        if self.may_move(group) && model.try_move_instance(group, Goal::Spread) { model.moves.pop() } else { None }
     }
 
     /// The types that have all their instances on one node, although another node could run some.
@@ -206,7 +206,7 @@ impl<'a> Model<'a> {
     }
 
     /// Moves one instance if that serves the goal. Returns false if nothing was moved.
-    fn improve(&mut self, group: &mut TypeGroup<'_>, goal: Goal) -> bool {
+    fn try_move_instance(&mut self, group: &mut TypeGroup<'_>, goal: Goal) -> bool {
         if self.moves.len() >= MOVES_MAX {
             return false;
         }
@@ -250,7 +250,7 @@ impl<'a> Model<'a> {
                 && !self.reports.avoided.contains_key(&to)
         };
 
-        let Some(to) = self.best(group, |to| helps(to) && fits(to)) else {
+        let Some(to) = self.best_node(group, |to| helps(to) && fits(to)) else {
             return false;
         };
         self.record(group, instance.id, to);
@@ -258,7 +258,7 @@ impl<'a> Model<'a> {
     }
 
     /// The best of the nodes that can run a type and meet a condition.
-    fn best(&self, group: &TypeGroup<'_>, condition: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    fn best_node(&self, group: &TypeGroup<'_>, condition: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let tally = self.tally(group);
         self.state
             .feasible_nodes(group.spec)

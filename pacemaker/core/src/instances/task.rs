@@ -17,7 +17,7 @@ use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 /// The runtime of `pm`.
-const RUNTIME: &str = "paasmaker.runtime.shell";
+const PM_RUNTIME: &str = "paasmaker.runtime.shell";
 /// The instance type of a task's instance, as nodes know it.
 const INSTANCE_TYPE: &str = "errand";
 
@@ -46,7 +46,7 @@ impl State {
             .map(|node| node.node.id)
             .min_by_key(|node| (self.is_draining(*node), hash(*node)));
         let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
-        let plugin = PluginName::parse(RUNTIME);
+        let plugin = PluginName::parse(PM_RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
             let reason = "no live heart can do this: `pm node list` shows the nodes";
             return Err(RejectionCode::NotOffered.with(reason));

@@ -22,7 +22,7 @@ use crate::transition::Transition;
 /// The most addresses that can be open. Each is a rule in every network.
 const OPENED_MAX: usize = 256;
 
-/// Changes the setting or one of its exceptions.
+/// Changes the isolation setting or one of its exceptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeIsolation {
     /// The change.

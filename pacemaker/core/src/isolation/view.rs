@@ -9,7 +9,7 @@ use crate::records::applications::{Application, Version, VersionGoal};
 use crate::state::State;
 
 impl State {
-    /// The setting, its exceptions and its problems.
+    /// The isolation setting, its exceptions and its problems.
     pub fn isolation_view(&self) -> IsolationView {
         let isolation = &self.network.isolation;
         IsolationView {

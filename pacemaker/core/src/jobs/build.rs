@@ -16,7 +16,7 @@ use super::run;
 use super::silence::are_commands_lost;
 use super::steps::StepContext;
 use crate::action::Action;
-use crate::instances::truncated;
+use crate::instances::truncate_failure;
 use crate::nodes::suits;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::Application;
@@ -39,7 +39,7 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
         Some(builder) if is_release_command => are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
             job: record.job.id,
             node: builder,
-            failure: interrupted(),
+            failure: interruption_failure(),
         }),
         None | Some(_) if is_release_command => assign_release_commands(new_plan, record),
         None | Some(_) => assign_builder(new_plan, record),
@@ -72,7 +72,7 @@ pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId
 }
 
 /// The failure of release commands whose node is gone.
-fn interrupted() -> Failure {
+fn interruption_failure() -> Failure {
     Failure::new(
         FailureCode::ReleaseFailed,
         "the node was lost while they ran, and they are not run again by themselves: \
@@ -148,7 +148,7 @@ pub(super) fn outcome(
             package: package.clone(),
         }),
         BuildState::Failed { failure } => {
-            Some(Action::FailBuild { job, node, failure: truncated(new_plan.state, failure) })
+            Some(Action::FailBuild { job, node, failure: truncate_failure(new_plan.state, failure) })
         }
     }
 }
@@ -278,7 +278,7 @@ impl Transition<'_> {
     /// anything.
     pub(crate) fn lose_builder(&mut self, id: JobId, node: NodeId) {
         let failure = match self.step_of(id) {
-            Some(StepName::Release) => Some(interrupted()),
+            Some(StepName::Release) => Some(interruption_failure()),
             Some(StepName::Run) => Some(run::lost_failure()),
             _ => None,
         };

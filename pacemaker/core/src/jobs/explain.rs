@@ -7,7 +7,7 @@ use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::time::Timestamp;
 
 use super::steps::StepContext;
-use crate::instances::quoted;
+use crate::instances::quote_output;
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
@@ -68,7 +68,7 @@ impl State {
 
     /// The last output before a failure, and the command that shows all of it.
     fn describe_output(&self, job: &Job, failure: &JobFailure) -> Vec<String> {
-        let mut lines: Vec<String> = quoted(&failure.output_tail).collect();
+        let mut lines: Vec<String> = quote_output(&failure.output_tail).collect();
         let command = match failure.instance {
             Some(instance) if self.log_node(instance).is_some() => {
                 Some(format!("`pm logs {} --instance {instance}`", self.application_argument(job.application)))

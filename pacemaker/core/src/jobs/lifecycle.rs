@@ -32,7 +32,7 @@ impl Transition<'_> {
         let id = JobId(*counter);
 
         let index = self.index();
-        let by = self.by.clone();
+        let by = self.author.clone();
 
         let (version, goal_before, state_before) = if target.application == CLUSTER {
             (VersionId(0), VersionGoal::Absent, VersionState::New)

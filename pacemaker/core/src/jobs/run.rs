@@ -32,7 +32,7 @@ use crate::text::truncate;
 use crate::transition::Transition;
 
 /// The time limit of a command.
-const LIFETIME: Span = Span::seconds(24 * 3600);
+const COMMAND_TIME_LIMIT: Span = Span::seconds(24 * 3600);
 
 /// Runs a one-off command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,8 +45,8 @@ pub struct StartRun {
     pub node: NodeId,
     /// The program without its arguments, which may contain secrets.
     pub program: String,
-    /// The program and its arguments, sealed. None if the client that runs it sends them itself, and waits for the
-    /// end.
+    /// The program and its arguments, sealed. None if the client that runs the command sends them itself, and waits for
+    /// the end.
     pub command: Option<Sealed>,
 }
 
@@ -67,12 +67,12 @@ impl LogCommand for StartRun {
         // The clients that copy the data have no author.
         if let Some(stopped) = application.stopped
             && stopped >= Stopped::Publishing
-            && change.by.is_some()
+            && change.author.is_some()
         {
             return Err(RejectionCode::VersionState.with(format!("`{}` is {}", application.name, stopped.describe())));
         }
         // The clients that copy the data have no author.
-        if application.is_updating() && change.by.is_some() {
+        if application.is_updating() && change.author.is_some() {
             let reason = format!("`{}` is being updated: try again in a moment", application.name);
             return Err(RejectionCode::Busy.with(reason));
         }
@@ -117,26 +117,26 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
         let node = record.builder?;
         let failure_reason = match application.versions.get(&record.job.version_number) {
             None => Some("its release was removed while it was running"),
-            Some(_) if are_commands_lost(new_plan, node) => Some(LOST),
+            Some(_) if are_commands_lost(new_plan, node) => Some(NODE_LOST_MESSAGE),
             Some(_) => None,
         };
 
         match failure_reason {
             None => outcome(new_plan, *job, node, false),
-            Some(reason) => Some(Action::FailBuild { job: *job, node, failure: failed(reason) }),
+            Some(reason) => Some(Action::FailBuild { job: *job, node, failure: command_failure(reason) }),
         }
     })
 }
 
-const LOST: &str = "the node was lost while it ran; it may have done anything, and is not run again by itself";
+const NODE_LOST_MESSAGE: &str = "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
-fn failed(reason: &str) -> Failure {
+fn command_failure(reason: &str) -> Failure {
     Failure::new(FailureCode::Exited, reason)
 }
 
 /// The failure of a command whose node was removed.
 pub(super) fn lost_failure() -> Failure {
-    failed(LOST)
+    command_failure(NODE_LOST_MESSAGE)
 }
 
 impl State {
@@ -161,7 +161,7 @@ impl State {
                 limits: spec.limits,
                 directory: spec.directory.clone(),
             }),
-            ..self.assigned_command(record, type_ref, environment, LIFETIME)?
+            ..self.assigned_command(record, type_ref, environment, COMMAND_TIME_LIMIT)?
         })
     }
 }

@@ -8,7 +8,7 @@ use common::node::{Node, NodeDescription, NodeState, Role};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::silence::refresh;
+use super::silence::refresh_node_state;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::nodes::NodeRecord;
@@ -97,7 +97,7 @@ impl Transition<'_> {
         let is_changed = self.state.node(id).is_some_and(|node| node.description != *description);
         let now = self.now();
         for application in self.applications_on(id) {
-            // The node's new address is also that of its backends.
+            // The node's new address is also the address of its backends.
             self.touch_application(application);
         }
 
@@ -117,7 +117,7 @@ impl Transition<'_> {
                 node.is_draining = false;
             }
             node.silent.retain(|role| description.roles.contains(role));
-            refresh(node);
+            refresh_node_state(node);
         }
 
         if is_changed {
@@ -174,7 +174,7 @@ impl Transition<'_> {
 
     pub(super) fn add_node_record(&mut self, record: NodeRecord) {
         let id = record.node.id;
-        // Marked as changed before it exists: its new assignment needs a generation, even if it is empty.
+        // Mark the node as changed before it exists: its new assignment needs a generation, even if it is empty.
         self.touch_node(id);
         self.state.nodes.insert(id, record);
         self.renew_firewalls();

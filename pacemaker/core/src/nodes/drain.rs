@@ -9,7 +9,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::describe::node_not_found;
-use super::silence::refresh;
+use super::silence::refresh_node_state;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::JobRecord;
@@ -207,7 +207,7 @@ impl Transition<'_> {
         };
         node.is_draining = is_draining;
         node.is_shutting_down = false;
-        refresh(node);
+        refresh_node_state(node);
 
         self.update_summary(id);
         Ok(Outcome::Done)

@@ -60,13 +60,13 @@ impl State {
         Some(format!("its data is on {}, so it runs only there: {advice}", self.describe_node(node)))
     }
 
-    /// What will happen to the instances on nodes that are being drained, while `missing` instances have no node.
+    /// What will happen to the instances on nodes that are being drained, while `missing_count` instances have no node.
     pub(crate) fn describe_drains(
         &self,
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        missing: u32,
+        missing_count: u32,
     ) -> Vec<String> {
         let mut lines: Vec<String> = self
             .assigned_of_type(version, spec)
@@ -92,7 +92,7 @@ impl State {
             lines.push(files);
         } else {
             lines.push(format!("no other node can run `{}`, so it stays there: add a node, or undrain one", spec.name));
-            if missing == 0 {
+            if missing_count == 0 {
                 lines.extend(self.describe_nodes(application, version, spec));
             }
         }

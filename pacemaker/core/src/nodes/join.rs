@@ -109,7 +109,7 @@ impl LogCommand for JoinNode {
             .state
             .join_tokens()
             .and_then(|tokens| tokens.get(token))
-            .ok_or_else(|| refused("is not known to this cluster"))?
+            .ok_or_else(|| token_rejection("is not known to this cluster"))?
             .clone();
 
         let node_with_key = change.state.node_by_key(&description.key);
@@ -117,12 +117,12 @@ impl LogCommand for JoinNode {
             return if node_with_key == Some(node) {
                 change.update_node(node, description)
             } else {
-                Err(refused("has already been used, and works for only one node"))
+                Err(token_rejection("has already been used, and works for only one node"))
             };
         }
 
         if change.now() >= grant.expires {
-            return Err(refused("has expired"));
+            return Err(token_rejection("has expired"));
         }
         check_granted(&grant.roles, &description.roles)?;
         if let Some(node) = node_with_key {
@@ -200,7 +200,7 @@ fn check_count(count: usize) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn refused(reason: &str) -> Rejection {
+fn token_rejection(reason: &str) -> Rejection {
     RejectionCode::TokenRefused.with(format!("the join token {reason}: create a new one with `pm cluster token`"))
 }
 

@@ -21,7 +21,7 @@ use crate::transition::Transition;
 pub struct RecordRouterPorts {
     /// The router's node.
     pub node: NodeId,
-    /// Its ports.
+    /// The router's ports.
     pub ports: RouterPorts,
     /// The TCP ports of applications on which it listens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

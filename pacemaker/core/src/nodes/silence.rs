@@ -80,7 +80,7 @@ impl SilenceTracker {
 
     /// Plans to mark the roles that have become silent, and the silent roles that have reported again.
     pub(crate) fn plan(&mut self, new_plan: &mut PlanBuilder<'_>) {
-        let overdue = self.overdue(new_plan);
+        let overdue = self.find_overdue_roles(new_plan);
         let ttl = new_plan.state.settings().node_ttl;
 
         for &(id, role) in self.silent.union(&overdue) {
@@ -103,7 +103,7 @@ impl SilenceTracker {
 
     /// The roles that have become silent but are not marked as such. Afterwards, the time at the front of the queue is
     /// correct.
-    fn overdue(&mut self, new_plan: &PlanBuilder<'_>) -> BTreeSet<(NodeId, Role)> {
+    fn find_overdue_roles(&mut self, new_plan: &PlanBuilder<'_>) -> BTreeSet<(NodeId, Role)> {
         let ttl = new_plan.state.settings().node_ttl;
         let mut overdue = BTreeMap::new();
         while let Some((at, id, role)) = self.queue.first().copied() {
@@ -160,7 +160,7 @@ impl Transition<'_> {
                 node.silent_since = reported;
             }
             node.silent.insert(role);
-            refresh(node);
+            refresh_node_state(node);
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Transition<'_> {
 
         if let Some(node) = self.node(id) {
             node.silent.remove(&role);
-            refresh(node);
+            refresh_node_state(node);
         }
         Ok(())
     }
@@ -186,7 +186,7 @@ impl Transition<'_> {
 
 /// Derives the state in which a node is shown. A node with any silent reporting role is shown as down. Decisions depend
 /// on the role instead.
-pub(crate) fn refresh(node: &mut NodeRecord) {
+pub(crate) fn refresh_node_state(node: &mut NodeRecord) {
     node.node.state = match node.node.state {
         NodeState::Stopped => NodeState::Stopped,
         NodeState::Active | NodeState::Draining | NodeState::Down => {

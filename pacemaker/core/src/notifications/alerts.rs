@@ -27,19 +27,19 @@ const RESTARTS_THRESHOLD: u32 = 3;
 /// The length from which a rate limit is announced. A quota that refills often lets a request through sooner.
 const LASTING_LIMIT: Span = Span::seconds(3600);
 /// The cause of problems that name no machine.
-const CLUSTER: &str = "cluster";
+const CLUSTER_CAUSE: &str = "cluster";
 
 /// A problem that exists now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Its scope.
+    /// The alert's scope.
     pub place: Scope,
     /// When it happened, if it is an event and not a condition. It is reported at once then, and a later event with
     /// the same cause is reported again.
     pub event: Option<Timestamp>,
     /// True for an outage. It is reported even if a milder problem with the same cause was already reported.
     pub is_outage: bool,
-    /// Its message.
+    /// The alert's message.
     pub notification: Notification,
 }
 
@@ -164,7 +164,7 @@ impl State {
             by_node.entry(problem.node).or_default().push(&problem.text);
         }
 
-        let is_reported = self.notifications.incidents.contains_key(CLUSTER);
+        let is_reported = self.notifications.incidents.contains_key(CLUSTER_CAUSE);
         let group_problems = if by_node.len() > 1 && !is_reported { by_node.remove(&None) } else { None };
 
         by_node
@@ -173,7 +173,7 @@ impl State {
                 let text = [sentences, group_problems.clone().unwrap_or_default()].concat().join("\n");
                 let (cause, subject) = match node {
                     Some(node) => (format!("node/{node}"), self.describe_node(node)),
-                    None => (CLUSTER.to_owned(), "the cluster".to_owned()),
+                    None => (CLUSTER_CAUSE.to_owned(), "the cluster".to_owned()),
                 };
 
                 let text = format!("{text}\n`pm cluster status` shows the present state.");

@@ -41,7 +41,7 @@ impl LogCommand for AddChannel {
             return Ok(Outcome::Done);
         }
 
-        let author_count = state.channels().filter(|(_, channel)| channel.by == change.by).count();
+        let author_count = state.channels().filter(|(_, channel)| channel.added_by == change.author).count();
         if state.channels().count() >= CHANNELS_MAX || author_count >= CHANNELS_PER_AUTHOR_MAX {
             let reason = format!(
                 "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: \
@@ -166,7 +166,7 @@ impl State {
             user: channel.subscription.user.clone(),
             workspace,
             application,
-            by: channel.by.clone(),
+            by: channel.added_by.clone(),
             waiting: u64::try_from(channel.outbox.len()).unwrap_or(u64::MAX),
             dropped: channel.dropped,
             failure: channel.failure.clone(),
@@ -200,7 +200,7 @@ impl Transition<'_> {
         let channel = Channel {
             subscription,
             created: self.now(),
-            by: self.by.clone(),
+            added_by: self.author.clone(),
             outbox: VecDeque::new(),
             dropped: 0,
             failure: None,

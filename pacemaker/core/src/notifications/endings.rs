@@ -16,7 +16,7 @@ impl State {
     pub fn is_undecided(&self, cause: &str, served: &BTreeSet<ApplicationId>) -> bool {
         let mut parts = cause.split('/');
         let (Some("application"), Some(id), Some(part)) = (parts.next(), parts.next(), parts.next()) else {
-            return cause == super::reminder::OUTDATED;
+            return cause == super::reminder::OUTDATED_CAUSE;
         };
         let Some(application) = id.parse().ok().and_then(|id| self.applications.get(&id)) else {
             return false;

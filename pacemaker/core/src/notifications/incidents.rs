@@ -87,7 +87,7 @@ impl State {
             let has_become_outage = alert.is_outage && !incident.is_outage;
             incident.event >= alert.event && !has_become_outage
         };
-        let notified = incident.filter(is_covered).map(|incident| &incident.told);
+        let notified = incident.filter(is_covered).map(|incident| &incident.notified_channels);
 
         self.channels()
             .filter(|(id, channel)| {
@@ -113,13 +113,13 @@ impl Transition<'_> {
         let incidents = &mut self.state.notifications.incidents;
         let previous = incidents.remove(cause);
         let is_outage = alert.is_outage || previous.as_ref().is_some_and(|incident| incident.is_outage);
-        let already_notified = previous.map(|incident| incident.told);
+        let already_notified = previous.map(|incident| incident.notified_channels);
         let incident = Incident {
             place: alert.place,
             title: title.clone(),
             event: alert.event,
             is_outage,
-            told: already_notified.into_iter().flatten().chain(unnotified).collect(),
+            notified_channels: already_notified.into_iter().flatten().chain(unnotified).collect(),
         };
         incidents.insert(cause.clone(), incident);
     }
@@ -131,7 +131,7 @@ impl Transition<'_> {
         };
 
         let state = &*self.state;
-        incident.told.retain(|id| {
+        incident.notified_channels.retain(|id| {
             let concerns = |channel: &Channel| state.concerns(&channel.subscription, incident.place);
             state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
         });
@@ -143,7 +143,7 @@ impl Transition<'_> {
             text: "This is over.".to_owned(),
             output: String::new(),
         };
-        self.queue(&incident.told, &notification);
+        self.queue(&incident.notified_channels, &notification);
     }
 
     fn queue(&mut self, channels: &BTreeSet<ChannelId>, notification: &Notification) {

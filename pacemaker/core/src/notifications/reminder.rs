@@ -9,15 +9,15 @@ use crate::records::users::Scope;
 use crate::state::State;
 
 /// The cause of the reminder. Its incident never ends, so that every leader knows when it was last sent.
-pub(super) const OUTDATED: &str = "outdated";
+pub(super) const OUTDATED_CAUSE: &str = "outdated";
 /// The shortest time between two reminders. Updates appear almost daily, and daily messages would be ignored.
-const INTERVAL: Span = Span::seconds(7 * 24 * 3_600);
+const REMINDER_INTERVAL: Span = Span::seconds(7 * 24 * 3_600);
 
 impl State {
     /// The reminder, if something is out of date and the last reminder is a week old.
     pub fn outdated_alert(&self, reports: &NodeReports, now: Timestamp) -> Option<Alert> {
-        let last_sent = self.notifications.incidents.get(OUTDATED).and_then(|incident| incident.event);
-        let is_recent = last_sent.is_some_and(|at| now.since(at) < INTERVAL);
+        let last_sent = self.notifications.incidents.get(OUTDATED_CAUSE).and_then(|incident| incident.event);
+        let is_recent = last_sent.is_some_and(|at| now.since(at) < REMINDER_INTERVAL);
         // A new leader has not heard from all nodes yet.
         if is_recent || now.since(reports.elected) < self.settings().node_ttl {
             return None;
@@ -38,6 +38,6 @@ impl State {
         }
 
         let title = format!("Updates are due ({})", rows.len());
-        Some(Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
+        Some(Alert::new(Scope::Cluster, OUTDATED_CAUSE.to_owned(), &title, &text).at(now))
     }
 }

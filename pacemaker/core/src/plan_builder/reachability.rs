@@ -136,7 +136,7 @@ impl<'a> Reachability<'a> {
         })
     }
 
-    /// What routers report about an instance. None if they should not connect to it.
+    /// What routers report about an instance. None if routers should not connect to the instance.
     pub(crate) fn unreachability(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
         if !state.supports(Feature::Reachability) || state.is_asleep(instance) {
             return None;

@@ -97,7 +97,7 @@ impl LogCommand for ContinueFirstStart {
                 }
                 (FirstStartStage::Visiting, Some(Remedy::Keep(command))) => {
                     work.stage = FirstStartStage::Keeping;
-                    Ok(self.keep(change, command))
+                    Ok(self.apply_keep_paths(change, command))
                 }
                 _ => Err(stale("the deployment has already continued")),
             }
@@ -128,7 +128,7 @@ impl ContinueFirstStart {
         }
     }
 
-    fn keep(&self, change: &mut Transition<'_>, command: &KeepPaths) -> Progress {
+    fn apply_keep_paths(&self, change: &mut Transition<'_>, command: &KeepPaths) -> Progress {
         let mut findings = self.findings.clone();
         match command.apply(change) {
             Ok(_) => {
@@ -345,13 +345,13 @@ impl Transition<'_> {
             return Ok(Progress::Ended(Some(failure)));
         }
 
-        self.reopen(job);
+        self.reopen_job(job);
         work.stage = FirstStartStage::Correcting(failure);
         Ok(Progress::Continued)
     }
 
     /// Resumes a job at its failed step. No reader has seen the job end, because it ended in this same command.
-    fn reopen(&mut self, job: JobId) {
+    fn reopen_job(&mut self, job: JobId) {
         let Some(job) = self.job(job).map(|record| &mut record.job) else {
             return;
         };

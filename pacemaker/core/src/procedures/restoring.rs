@@ -146,7 +146,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Begins the next stage of a restore, or ends it. `failure` is that of the previous stage, or an abort.
+    /// Begins the next stage of a restore, or ends it. `failure` is the failure of the previous stage, or an abort.
     pub(super) fn advance_restore(
         &mut self,
         job: JobId,

@@ -202,7 +202,7 @@ const fn is_failed_start(failure: &JobFailure) -> bool {
 }
 
 impl Transition<'_> {
-    /// Begins the next stage of a return, or ends it. `failure` is that of the previous stage, or an abort.
+    /// Begins the next stage of a return, or ends it. `failure` is the failure of the previous stage, or an abort.
     pub(super) fn advance_return(
         &mut self,
         job: JobId,
@@ -232,7 +232,7 @@ impl Transition<'_> {
                 work.stage = ReturnStage::Restoring;
             }
             (ReturnStage::Recovering, None) => self.restore_point(job, id, work)?,
-            (ReturnStage::Restoring, None) => self.resume(job, id, work)?,
+            (ReturnStage::Restoring, None) => self.restore_running_state(job, id, work)?,
             (ReturnStage::Starting, None) => return Ok(Progress::Ended(None)),
             (ReturnStage::Restoring | ReturnStage::Starting, Some(failure)) => {
                 wait_until(self.state.find_application(id)?.orders().next().is_none())?;
@@ -322,7 +322,7 @@ impl Transition<'_> {
     }
 
     /// Starts or stops the application, depending on whether it was running at the point.
-    fn resume(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
+    fn restore_running_state(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
         let application = self.state.find_application(id)?;
         wait_until(application.job.is_none())?;
         self.state.check_released(job)?;

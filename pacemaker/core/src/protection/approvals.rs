@@ -35,7 +35,7 @@ pub struct AskApproval {
 pub struct DecideApproval {
     /// The number of the request.
     pub number: u64,
-    /// The login with which an approver confirms it. None rejects it.
+    /// The login with which an approver confirms the request. None rejects the request.
     pub login: Option<Box<LogIn>>,
 }
 
@@ -44,7 +44,7 @@ pub struct DecideApproval {
 pub struct UseApproval {
     /// The digest of the request.
     pub fingerprint: Digest,
-    /// Its idempotency key, under which it may be sent again if the response is lost.
+    /// The request's idempotency key, under which it may be sent again if the response is lost.
     pub key: String,
 }
 

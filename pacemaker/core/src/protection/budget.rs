@@ -36,7 +36,7 @@ impl State {
     fn bytes_of_points(&self) -> u64 {
         let backups = self
             .backups()
-            .filter(|backup| backup.place == BackupLocation::Pacemakers && backup.by.as_deref() == Some(POINT_AUTHOR));
+            .filter(|backup| backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR));
         let stored = backups.map(|backup| &backup.content).chain(self.point_packages());
         let mut sizes: BTreeMap<_, _> = stored.map(|content| (&content.digest, content.size)).collect();
 

@@ -116,7 +116,7 @@ impl MakePoint {
 
 impl Transition<'_> {
     pub(super) fn back_up_for_point(&mut self, id: ApplicationId, services: &[ServiceName]) {
-        self.by = Some(POINT_AUTHOR.to_owned());
+        self.author = Some(POINT_AUTHOR.to_owned());
         for service in services {
             self.submit_order(id, service, BackupOrder::backup(0));
         }

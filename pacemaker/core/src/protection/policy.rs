@@ -8,13 +8,13 @@ use common::rights::UserRole;
 pub enum Policy {
     /// Nothing: it cannot harm the data of an application, or it only starts `pm`, whose own requests are guarded.
     Free,
-    /// It may write to data, so it needs a point to return to.
+    /// The request may write to data, so it needs a point to return to.
     Writes,
-    /// It changes the definition, so it needs a point without data.
+    /// The request changes the definition, so it needs a point without data.
     Defines,
     /// A trial on a copy of the state shows which point it needs. With a warning, it needs an approval too.
     Compared,
-    /// It needs an approval if it is about this subject.
+    /// The request needs an approval if it is about this subject.
     Waits(Subject),
 }
 
@@ -163,7 +163,7 @@ impl Policy {
         POLICIES.iter().flat_map(|(policy, endpoints)| endpoints.iter().map(|endpoint| (*policy, *endpoint)))
     }
 
-    /// Its name in the OpenAPI document.
+    /// The policy's name in the OpenAPI document.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Free => "none",

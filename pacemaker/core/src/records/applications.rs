@@ -53,7 +53,7 @@ pub struct Application {
     pub id: ApplicationId,
     /// The workspace.
     pub workspace: WorkspaceId,
-    /// The name as its first manifest writes it.
+    /// The name as the application's first manifest writes it.
     pub name: ApplicationName,
     /// The number of the last version.
     pub last_version: u64,
@@ -84,13 +84,14 @@ pub struct Application {
     /// The previous version, which keeps running for an instant rollback.
     #[serialize_always]
     pub warm: Option<Warm>,
-    /// The last log entry that changed it or one of its instances.
+    /// The last log entry that changed the application or one of its instances.
     #[serde(default)]
     pub changed: Generation,
-    /// Its crons. Each is kept as long as any kept version has it.
+    /// The application's crons. A cron is kept as long as any kept version defines it.
     #[serde(default)]
     pub crons: BTreeMap<CronKey, CronRecord>,
-    /// Crons in addition to those of its manifest. Each overrides the manifest's cron with the same key.
+    /// Crons in addition to the crons of the application's manifest. Each overrides the manifest's cron with the same
+    /// key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub added_crons: BTreeMap<CronKey, CronSpec>,
     /// The version whose crons fire: the one that was current last.
@@ -129,7 +130,7 @@ pub struct Application {
     pub repository: Option<Box<Repository>>,
     /// The node of its last successful build, which has the newest cache.
     pub last_builder: Option<NodeId>,
-    /// The service that it is the managed server of, if it is one.
+    /// The service whose managed server this application is. None for other applications.
     pub serves: Option<ServiceReference>,
     /// The upgrade of this managed server that is in progress.
     pub upgrade: Option<Box<Upgrade>>,
@@ -150,7 +151,7 @@ pub struct Application {
     /// The valid password of each service, unless it is the first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rotations: BTreeMap<ServiceName, Rotation>,
-    /// Services in addition to those of its manifest.
+    /// Services in addition to those of the application's manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<ServiceSpec>,
     /// Services that were detached, each with the version that detached it, because that version may fail.
@@ -165,7 +166,7 @@ pub struct Application {
     /// Services that stay on the server of an offer, although it excludes their workspace now.
     #[serde(rename = "staying", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub exempt_services: BTreeSet<ServiceName>,
-    /// Hostnames in addition to those of its manifest, and the type that answers each.
+    /// Hostnames in addition to the hostnames of the application's manifest, and the type that answers each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub domains: BTreeMap<HostPattern, InstanceTypeName>,
     /// The origins of its versions, newest last.
@@ -185,20 +186,20 @@ pub struct Application {
     /// The rules that commands have set at the routers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rules: Box<ApplicationRules>,
-    /// True from when a restore or a move stops it until it runs again. Routers hold its requests.
+    /// True from when a restore or a move stops the application until it runs again. Routers hold its requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_resuming: bool,
     /// True if a lost database was replaced by one that lacks its account, or may lack migrations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_release: bool,
-    /// Its last set of backups.
+    /// The application's last set of backups.
     pub last_set: Option<LastSet>,
     /// The values of `pm set` for the first version.
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     pub overrides: Overrides,
     /// Set while it is stopped.
     pub stopped: Option<Stopped>,
-    /// The ways in which its previews differ from it.
+    /// The ways in which previews differ from the application.
     #[serde(default, skip_serializing_if = "is_default")]
     pub previews: Previews,
     /// The definition that a preview last got from its original. Any difference is the preview's own change.
@@ -258,9 +259,9 @@ impl CarryOver {
 pub enum VersionGoal {
     /// There are no instances.
     Absent,
-    /// They are installed on nodes, but not running.
+    /// The version's instances are installed on nodes, but not running.
     Registered,
-    /// They are running. Exclusive types only run if the version owns them.
+    /// The version's instances are running. Exclusive types only run if the version owns them.
     Running,
 }
 
@@ -289,8 +290,9 @@ pub struct Version {
     pub package: Option<PackageReference>,
     /// When it was deployed.
     pub created: Timestamp,
-    /// Who deployed it.
-    pub by: Option<String>,
+    /// Who deployed the version.
+    #[serde(rename = "by")]
+    pub deployed_by: Option<String>,
     /// The desired number of instances of each type.
     pub quantities: BTreeMap<InstanceTypeName, u32>,
     /// The goal of its instances.
@@ -299,7 +301,7 @@ pub struct Version {
     pub state: VersionState,
     /// Every instance that has a record.
     pub instances: BTreeSet<InstanceId>,
-    /// The credentials of its services, once they exist.
+    /// The credentials of the version's services, once they exist.
     pub credentials: Option<ServiceCredentials>,
     /// False for a version that was deployed before applications had sandboxes (`heart::sandbox`). It still runs
     /// without one.
@@ -311,14 +313,14 @@ pub struct Version {
     /// True once its release commands have run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_released: bool,
-    /// How it differs from the version that it repeats, in words.
+    /// How the version differs from the version that it repeats, in words.
     pub change: Option<String>,
     /// The variables that this change has set (`true`) or unset (`false`).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed_variables: BTreeMap<VariableName, bool>,
     /// The commit that it was built from.
     pub revision: Option<Revision>,
-    /// Why the platform rolled it back, if it did.
+    /// Why the platform rolled the version back, if it did.
     #[serde(rename = "retreat")]
     pub auto_rollback_reason: Option<String>,
     /// True until it has been current. It may have failed, been aborted, or only been deployed for a test.
@@ -327,10 +329,10 @@ pub struct Version {
     /// The values of `pm set`, which `spec` includes.
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     pub overrides: Overrides,
-    /// The secrets that its workspace had when it was created.
+    /// The secrets that the version's workspace had when it was created.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub workspace_secrets: BTreeMap<VariableName, Sealed>,
-    /// Types for which it has no instances, because it would take over those of the current version.
+    /// Types for which this version has no instances, because it would take over the current version's instances.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untouched: BTreeSet<InstanceTypeName>,
     /// The instances that it has taken over, each with the version that started it.
@@ -355,19 +357,19 @@ impl Application {
         self.procedure.or(self.job)
     }
 
-    /// One of its points to return to.
+    /// One of the application's points to return to.
     pub(crate) fn point(&self, number: u64) -> Option<&ReturnPoint> {
         self.protection.as_ref()?.points.iter().find(|point| point.number == number)
     }
 
-    /// The definition that one of its points owns.
+    /// The definition that one of the application's points owns.
     pub(crate) fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
         let protection = self.protection.as_ref()?;
         let stored = protection.definition_at(point.number)?;
         point.has_definition.then_some(&stored.definition)
     }
 
-    /// True if no one-off command, cron or work on its data is in progress.
+    /// True if no one-off command, cron or work on the application's data is in progress.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.runs.is_empty() && self.orders().next().is_none() && self.crons.values().all(|cron| cron.live.is_empty())
     }
@@ -509,23 +511,23 @@ impl Version {
         self.is_untried && self.repeats.is_some() && self.change.is_none()
     }
 
-    /// Its own packages, and its toolchains.
+    /// The version's own packages, and its toolchains.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
         let toolchains = self.spec.toolchains().map(|toolchain| &toolchain.package);
         self.own_packages().chain(toolchains)
     }
 
-    /// Its source and its built package, which may be the same.
+    /// The version's source and its built package, which may be the same.
     pub(crate) fn own_packages(&self) -> impl Iterator<Item = &PackageReference> {
         std::iter::once(&self.source).chain(&self.package).filter(|package| !package.is_empty())
     }
 
-    /// True if it uses a database whose server can change at any time, so its processes must reach it by name.
+    /// True if the version uses a database whose server can change at any time, so its processes must reach it by name.
     pub(crate) fn has_failover(&self) -> bool {
         self.credentials.iter().flat_map(BTreeMap::values).any(|credentials| fails_over(credentials.reveal()))
     }
 
-    /// The path of its package for its processes, if it has a sandbox.
+    /// The path at which the version's processes see its package, if the version has a sandbox.
     pub fn home(&self) -> Option<String> {
         let home = self.spec.home.as_deref().unwrap_or(HOME);
         self.has_sandbox.then(|| home.to_owned())
@@ -536,7 +538,7 @@ impl Version {
         self.quantities.get(name).copied().unwrap_or_default()
     }
 
-    /// Its instance types.
+    /// The version's instance types.
     pub fn types(&self) -> std::slice::Iter<'_, InstanceTypeSpec> {
         self.spec.instance_types.iter()
     }
@@ -563,7 +565,8 @@ impl VersionTarget {
 pub struct LostDirectory {
     /// The removed node.
     pub node: NodeId,
-    /// The number in the directory's name on that node. Its replacement has another one, so it never finds old files.
+    /// The number in the directory's name on that node. A replacement directory has another number, so it never finds
+    /// old files.
     pub number: u32,
 }
 
@@ -578,8 +581,8 @@ pub struct PackageRecord {
     /// whose role allows it anyway are not listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploaders: Vec<String>,
-    /// True if a version or a backup has used it since it was committed. So no deployment is waiting for it, and it can
-    /// be deleted as soon as nothing needs it.
+    /// True if a version or a backup has used the package since it was committed. So no deployment is waiting for it,
+    /// and it can be deleted as soon as nothing needs it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_used: bool,
 }
@@ -610,7 +613,7 @@ pub struct Switch {
 pub enum SwitchPhase {
     /// The hostnames lead to both versions.
     Both,
-    /// Exclusive types of the old version stop, and those of the new one start.
+    /// Exclusive types of the old version stop, and exclusive types of the new version start.
     Handover,
     /// The new version is current, and alone in the table.
     OnlyNew,

@@ -68,20 +68,21 @@ pub struct Backup {
     pub number: u64,
     /// When it was complete.
     pub at: Timestamp,
-    /// Its bytes. For data next to the live data, only the size is meaningful.
+    /// The backup's bytes. For data next to the live data, only the size is meaningful.
     pub content: PackageReference,
     /// Where the bytes are.
     #[serde(default)]
     pub place: BackupLocation,
     /// The user or token that requested it. None if a schedule did.
-    pub by: Option<String>,
+    #[serde(rename = "by")]
+    pub requested_by: Option<String>,
     /// The size of the service's data when the backup was made, if known. A restore needs as much space.
     pub restored_size: Option<u64>,
-    /// When it is deleted, if it is replaced data, a copy, or has an `occasion`.
+    /// When the backup is deleted, if it is replaced data, a copy, or has an `occasion`.
     pub expires: Option<Timestamp>,
-    /// Why it was made, if it is only kept for a week.
+    /// Why the backup was made, if it is only kept for a week.
     pub occasion: Option<BackupReason>,
-    /// Its name, if it is a restored copy next to the live data.
+    /// The backup's name, if it is a restored copy next to the live data.
     pub copy: Option<ServiceName>,
     /// The time and consistency of its data.
     pub reading: Option<Box<BackupReadInfo>>,
@@ -108,7 +109,7 @@ impl BackupReadInfo {
 }
 
 impl Backup {
-    /// The consistency of its files, if it has any.
+    /// The consistency of the backup's files, if it has any.
     pub fn consistency(&self) -> Option<&FileConsistency> {
         self.reading.as_ref()?.consistency.as_ref()
     }
@@ -125,7 +126,7 @@ impl Backup {
             at,
             content,
             place: location,
-            by: None,
+            requested_by: None,
             restored_size: None,
             expires: None,
             occasion: None,
@@ -136,7 +137,7 @@ impl Backup {
         }
     }
 
-    /// True if it is somewhere else than the live data of its service.
+    /// True if the backup is somewhere else than the live data of its service.
     pub fn outlives_live_data(&self) -> bool {
         self.is_stored() || self.left_on.is_some()
     }
@@ -156,7 +157,7 @@ pub struct FinalBackup {
     pub application: ApplicationName,
     /// The name of the service.
     pub service: ServiceName,
-    /// Its kind. None if its offer was already gone.
+    /// The service's kind. None if its offer was already gone.
     pub kind: Option<PluginName>,
     /// The backup.
     pub backup: Backup,
@@ -208,7 +209,7 @@ pub struct Bucket {
     pub url: String,
     /// The address of the server, unless it is Amazon's.
     pub endpoint: Option<String>,
-    /// Its region.
+    /// The bucket's region.
     pub region: Option<String>,
     /// The ID of the access key.
     pub access_key: String,

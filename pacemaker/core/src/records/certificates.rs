@@ -39,9 +39,9 @@ pub struct Certificates {
 pub struct DnsZone {
     /// The provider.
     pub provider: DnsProvider,
-    /// Its token or key.
+    /// The DNS provider's token or key.
     pub secret: Sealed,
-    /// The URL of its API, if that is not the usual one.
+    /// The URL of the DNS provider's API, if that is not the usual one.
     pub endpoint: Option<String>,
 }
 
@@ -112,9 +112,9 @@ pub struct KnownCertificate {
     pub key: Sealed,
     /// The beginning of its validity.
     pub from: Timestamp,
-    /// Its expiry.
+    /// The certificate's expiry.
     pub until: Timestamp,
-    /// Who provided it.
+    /// Who provided the certificate.
     pub origin: Origin,
     /// The [name](Authority::name) of the authority that signed it. None for an administrator's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,12 +151,12 @@ pub struct CertificateFailure {
 }
 
 /// The prefix of the names of the cluster's own authorities.
-const CLUSTER: &str = "the cluster";
+const CLUSTER_AUTHORITY_PREFIX: &str = "the cluster";
 
 impl KnownCertificate {
     /// True if the cluster itself signed it.
     pub(crate) fn is_cluster_signed(&self) -> bool {
-        self.signer.as_ref().is_some_and(|signer| signer.starts_with(CLUSTER))
+        self.signer.as_ref().is_some_and(|signer| signer.starts_with(CLUSTER_AUTHORITY_PREFIX))
     }
 }
 
@@ -165,7 +165,7 @@ impl Authority {
     pub fn name(&self) -> String {
         match self {
             Self::Acme(acme) => acme.directory.clone(),
-            Self::Own(own) => format!("{CLUSTER}, since {}", own.since),
+            Self::Own(own) => format!("{CLUSTER_AUTHORITY_PREFIX}, since {}", own.since),
         }
     }
 }

@@ -143,11 +143,11 @@ pub struct ClusterBackup {
     pub object: String,
     /// When it was made.
     pub at: Timestamp,
-    /// Its size in bytes.
+    /// The backup's size in bytes.
     pub size: u64,
     /// The number of packages that it lacks.
     pub missing: usize,
-    /// The reason why it failed its check.
+    /// The reason why the backup failed its check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
 }

@@ -30,7 +30,7 @@ pub(crate) use self::shortages::Shortages;
 /// A cron of an application. It outlives the versions that define it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CronRecord {
-    /// Its policy in the current version. None if that version has no such cron.
+    /// The cron's policy in the current version. None if that version has no such cron.
     pub policy: Option<CronPolicy>,
     /// True while it is suspended.
     pub suspended: bool,
@@ -56,7 +56,7 @@ pub struct CronRecord {
 pub struct CronPolicy {
     /// How long one attempt may take.
     pub timeout: Span,
-    /// What happens if it is due while it is running.
+    /// What happens if the cron is due while it is running.
     pub overlap: Overlap,
     /// What happens to slots that passed undecided.
     pub missed: MissedPolicy,
@@ -314,7 +314,7 @@ impl CronRun {
         self.started.unwrap_or_default().after(self.timeout).after(CRON_LOST_AFTER)
     }
 
-    /// True if one of its times is further ahead of the wall clock than possible.
+    /// True if one of the run's times is further ahead of the wall clock than possible.
     pub fn is_ahead_of(&self, wall: Timestamp) -> bool {
         let slack = wall.after(CRON_CLOCK_SLACK);
         if let RunPhase::Backoff { until } = self.phase {

@@ -50,9 +50,9 @@ pub struct Definition {
     pub drains: Vec<(String, Sealed)>,
     /// The shared channels that are limited to it. Their scope has no meaning here.
     pub channels: Vec<Subscription>,
-    /// Its repository, without the fetches.
+    /// The application's repository, without the fetches.
     pub repository: Option<Repository>,
-    /// The ways in which its previews differ from it.
+    /// The ways in which previews differ from the application.
     pub previews: Previews,
     /// The processes that do not run.
     pub stopped: Option<Stopped>,
@@ -105,11 +105,11 @@ pub struct Previews {
 /// A deleted application that can be brought back.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeletedApplication {
-    /// Its workspace.
+    /// The deleted application's workspace.
     pub workspace: WorkspaceId,
-    /// Its name.
+    /// The deleted application's name.
     pub name: ApplicationName,
-    /// Its last definition.
+    /// The deleted application's last definition.
     pub definition: Definition,
     /// The time at which it is forgotten.
     pub expires: Timestamp,

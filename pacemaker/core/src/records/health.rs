@@ -6,7 +6,7 @@ use common::id::{InstanceTypeName, VersionNumber};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The progress of comparing the front pages of a new release with those of the current one.
+/// The progress of comparing the front pages of a new release with the front pages of the current release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PageCheck {
     /// The types that overlap are compared, and the current pages of the others are requested.

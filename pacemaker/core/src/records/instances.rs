@@ -21,11 +21,11 @@ pub struct Instance {
     pub version: VersionNumber,
     /// The instance type.
     pub instance_type: InstanceTypeName,
-    /// The node on which it is placed. It never moves.
+    /// The node on which the instance is placed. It never moves.
     pub node: NodeId,
     /// The desired state.
     pub goal: InstanceGoal,
-    /// False once its heart has been told to remove it.
+    /// False once the instance's heart has been told to remove it.
     pub assigned: bool,
     /// The last change to `goal` or `assigned`.
     pub goal_generation: Generation,
@@ -59,7 +59,7 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// True if it should run, but its node's load does not show yet what it needs.
+    /// True if the instance should run, but its node's load does not show yet what it needs.
     pub fn is_starting(&self) -> bool {
         match self.seen.state {
             InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => self.wants_process(),
@@ -71,12 +71,12 @@ impl Instance {
         }
     }
 
-    /// True if it runs, but is too slow for its load.
+    /// True if the instance runs, but is too slow for its load.
     pub fn is_overloaded(&self) -> bool {
         self.seen.is_overloaded && self.seen.state == InstanceState::Running
     }
 
-    /// True if its heart should keep a process of it running.
+    /// True if the heart should keep a process of this instance running.
     pub fn wants_process(&self) -> bool {
         self.assigned && self.goal == InstanceGoal::Running
     }
@@ -87,21 +87,21 @@ impl Instance {
 pub struct ObservedState {
     /// The reported state.
     pub state: InstanceState,
-    /// Its port.
+    /// The instance's port.
     pub port: Option<u16>,
-    /// Its process.
+    /// The ID of the instance's process.
     pub pid: Option<u32>,
     /// Restarts since it last ran well.
     pub restarts: u32,
     /// Why it is not running.
     pub failure: Option<Failure>,
-    /// Set while it runs but routers cannot connect to it.
+    /// Set while the instance runs but routers cannot connect to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<Unreachable>,
     /// Why other instances should get the requests although it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<String>,
-    /// True while connections arrive faster than it accepts them.
+    /// True while connections arrive faster than the instance accepts them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overloaded: bool,
 }
@@ -133,10 +133,10 @@ pub struct Unreachable {
 /// Whether an instance serves. If it does, routers may send requests to it, unless it is standalone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exposure {
-    /// It has not passed its start check since its goal was set, or has ended since.
+    /// The instance has not passed its start check since its goal was set, or has ended since.
     Out,
-    /// It has passed its start check, and was not withdrawn.
+    /// The instance has passed its start check, and was not withdrawn.
     In,
-    /// It is about to be stopped, and its last requests are finishing.
+    /// The instance is about to be stopped, and its last requests are finishing.
     Withdrawn,
 }

@@ -26,14 +26,15 @@ impl LogDrains {
 /// A receiver of an application's output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogDrain {
-    /// Its ID.
+    /// The log drain's ID.
     pub id: LogDrainId,
     /// The receiver's URL.
     pub url: Sealed,
     /// The part of the URL that is not secret.
     pub receiver: String,
     /// The user who added it.
-    pub by: Option<String>,
+    #[serde(rename = "by")]
+    pub added_by: Option<String>,
     /// The newest instance when it was added.
     pub newest_instance: InstanceId,
     /// When it was added.

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 pub struct NodeRecord {
     /// The part that the API shows.
     pub node: Node,
-    /// When it last registered. From then on, it has one TTL for its first report.
+    /// When the node last registered. From then on, it has one TTL for its first report.
     pub registered: Timestamp,
-    /// Its reporting roles that have been silent for longer than the TTL.
+    /// The node's reporting roles that have been silent for longer than the TTL.
     pub silent: BTreeSet<Role>,
     /// The last report of its heart before the heart was last marked as silent, if the leader of that time had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,10 +27,10 @@ pub struct NodeRecord {
     pub instances: BTreeSet<InstanceId>,
     /// Jobs whose build is assigned to this node.
     pub builds: BTreeSet<JobId>,
-    /// True while it is being drained, even if it is silent.
+    /// True while the node is being drained, even if it is silent.
     #[serde(default)]
     pub is_draining: bool,
-    /// True if it is drained only because its machine shuts down. The drain ends when it registers again.
+    /// True if the node is drained only because its machine shuts down. The drain ends when it registers again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_shutting_down: bool,
     /// The number of its instances that should run but do not yet, if it has been counted.
@@ -123,6 +123,6 @@ pub struct JoinGrant {
     /// The expiry by the wall clock, for display. None if it is the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown_expires: Option<Timestamp>,
-    /// The node that joined with it. It is kept for a while, so that this node may repeat its request.
+    /// The node that joined with the token. The token is kept for a while, so that this node may repeat its request.
     pub used_by: Option<NodeId>,
 }

@@ -44,9 +44,9 @@ pub struct Subscription {
     pub address: Sealed,
     /// The part of the address that is not secret.
     pub receiver: String,
-    /// Its scope.
+    /// The subscription's scope.
     pub scope: Scope,
-    /// The user whose own channel it is. It is told only what this user may see.
+    /// The user who owns the channel. The channel only gets notifications that this user may see.
     pub user: Option<UserName>,
 }
 
@@ -58,7 +58,8 @@ pub struct Channel {
     /// When it was added.
     pub created: Timestamp,
     /// The user who added it.
-    pub by: Option<String>,
+    #[serde(rename = "by")]
+    pub added_by: Option<String>,
     /// The messages that wait, oldest first.
     pub outbox: VecDeque<Delivery>,
     /// The number of dropped messages.
@@ -81,7 +82,7 @@ pub struct Delivery {
 /// A problem that channels were told about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// Its scope.
+    /// The incident's scope.
     pub place: Scope,
     /// The title of its last message.
     pub title: String,
@@ -89,8 +90,9 @@ pub struct Incident {
     pub event: Option<Timestamp>,
     /// True once it has been an outage.
     pub is_outage: bool,
-    /// The channels that were told.
-    pub told: BTreeSet<ChannelId>,
+    /// The channels that were notified of the incident.
+    #[serde(rename = "told")]
+    pub notified_channels: BTreeSet<ChannelId>,
 }
 
 /// An SMTP server.
@@ -107,8 +109,8 @@ pub struct MailServer {
 /// An outside monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Its URL.
+    /// The heartbeat's URL.
     pub address: Sealed,
-    /// Its host, which is not secret.
+    /// The URL's host, which is not secret.
     pub receiver: String,
 }

@@ -59,9 +59,9 @@ pub(crate) enum FirstStartStage {
 /// The result of advancing a procedure that does not have to wait.
 #[derive(Debug)]
 pub(crate) enum Progress {
-    /// Its next stage has begun.
+    /// The procedure's next stage has begun.
     Continued,
-    /// It has ended, with this failure if there is one.
+    /// The procedure has ended, with this failure if there is one.
     Ended(Option<JobFailure>),
 }
 

@@ -59,7 +59,7 @@ pub(crate) struct OwnedDefinition {
     /// The origins of attached services. A definition has only their names, which may be reused for other services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) lenders: Lenders,
-    /// Its size as JSON.
+    /// The definition's size as JSON.
     pub(crate) bytes: u64,
 }
 
@@ -74,7 +74,7 @@ impl OwnedDefinition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingRequest {
     pub(crate) id: Digest,
-    /// Its point may use the backups that began at this time or later.
+    /// The request's point may use the backups that began at this time or later.
     pub(crate) since: Timestamp,
     /// When it was last repeated.
     pub(crate) seen: Timestamp,
@@ -102,7 +102,7 @@ pub struct ApprovalRequest {
     pub fingerprint: Digest,
     /// The part of the cluster that it concerns.
     pub scope: Scope,
-    /// What approvers see of it.
+    /// What approvers see of the request.
     pub view: ApprovalView,
     /// The idempotency key of the repetition that has used the approval.
     pub used_by: Option<String>,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::records::settings::Sealed;
 
-/// Stands for the branch. Other numbers are those of pull requests.
+/// The number that stands for the branch. All other numbers identify pull requests.
 pub const BRANCH: u64 = 0;
 
 /// The repository of an application.
@@ -88,7 +88,7 @@ pub struct LookFindings {
 /// A commit that was deployed from the branch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployedCommit {
-    /// Its ID.
+    /// The commit's ID.
     pub commit: String,
     /// The revision of the resulting release. It is an older commit if the application's folder had not changed.
     pub release: Option<Revision>,
@@ -97,7 +97,7 @@ pub struct DeployedCommit {
 /// The newest commit of a branch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// Its ID.
+    /// The commit's ID.
     pub commit: String,
     /// When it was first seen.
     pub seen: Timestamp,

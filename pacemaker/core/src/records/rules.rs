@@ -64,7 +64,7 @@ pub struct Canary {
     pub version: VersionNumber,
     /// The current release, which it is compared with.
     pub baseline: VersionNumber,
-    /// Its share of the visitors.
+    /// The canary's share of the visitors.
     pub percent: u32,
     /// When it got this weight.
     pub since: Timestamp,

@@ -16,11 +16,11 @@ pub struct Offer {
     pub plugin: PluginName,
     /// The hostname of the server.
     pub hostname: String,
-    /// Its port.
+    /// The server's port.
     pub port: u16,
     /// The account that creates other accounts.
     pub username: String,
-    /// Its password.
+    /// The password for the server.
     pub password: Sealed,
     /// The storage for directories. Such an offer has no server.
     pub storage: Option<SharedStorage>,

@@ -10,7 +10,7 @@ pub struct Update {
     pub job: JobId,
     /// The new version.
     pub version: VersionNumber,
-    /// Its progress.
+    /// The update's progress.
     pub stage: UpdateStage,
     /// The number of the set of backups, once it is ordered.
     pub set: Option<u64>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// An upgrade in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
-    /// Its number among the orders of the server's directory. The replaced data is kept under this number.
+    /// The upgrade's number among the orders of the server's directory. The replaced data is kept under this number.
     pub order: u64,
     /// The node that has the data.
     pub node: NodeId,
@@ -28,7 +28,8 @@ pub struct Upgrade {
     /// Why the switch failed. It is reported when the server runs again.
     pub failure: Option<String>,
     /// The user who requested it.
-    pub by: Option<String>,
+    #[serde(rename = "by")]
+    pub requested_by: Option<String>,
 }
 
 /// The steps of an upgrade.
@@ -63,6 +64,6 @@ pub struct MajorVersions {
 pub struct OldServerData {
     /// The number in its name.
     pub number: u64,
-    /// Its version, and when it is deleted. None if it must be deleted now.
+    /// The version of the old data, and when the data is deleted. None if the data must be deleted now.
     pub kept: Option<UpgradeView>,
 }

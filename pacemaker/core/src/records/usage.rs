@@ -25,8 +25,8 @@ impl UsageLedger {
 /// The usage of an application in a month.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRecord {
-    /// Its workspace, whose stub another workspace may get later.
+    /// The application's workspace, whose stub another workspace may get later.
     pub workspace: WorkspaceId,
-    /// Its names, and the resources.
+    /// The application's names, and the resources that it has used.
     pub usage: ApplicationUsage,
 }

@@ -44,7 +44,8 @@ pub struct Users {
     /// By the SHA-256 of the secret.
     pub sessions: BTreeMap<String, Session>,
     /// SHA-256 of used statements of the provider, and until when each would still be valid.
-    pub said: BTreeMap<Digest, Timestamp>,
+    #[serde(rename = "said")]
+    pub used_claims: BTreeMap<Digest, Timestamp>,
     /// The roles of groups, by the provider's names for them.
     pub groups: BTreeMap<String, Vec<Grant>>,
     /// The provider for logins in the browser.
@@ -63,7 +64,7 @@ pub struct Users {
 /// A user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
-    /// The user's own roles, without those of groups.
+    /// The user's own roles, without the roles of the user's groups.
     pub grants: Vec<Grant>,
     /// The groups from the provider at the last login.
     pub groups: BTreeSet<String>,
@@ -108,7 +109,7 @@ pub struct Invitation {
 /// An OpenID Connect provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provider {
-    /// Its URL.
+    /// The provider's URL.
     pub issuer: String,
     /// The client ID of the cluster there.
     pub client: String,
@@ -157,7 +158,7 @@ pub struct SshKey {
 pub struct AccessToken {
     /// The log index at which it was created.
     pub id: TokenId,
-    /// Its unique name.
+    /// The token's unique name.
     pub name: String,
     /// The role.
     pub role: UserRole,
@@ -165,9 +166,10 @@ pub struct AccessToken {
     pub scope: Scope,
     /// When it was created.
     pub created: Timestamp,
-    /// Who created it.
+    /// Who created the token.
     pub by: Option<String>,
-    /// The user who created it. It never allows more than that user may do, and is revoked when the user is removed.
+    /// The user who created the token. The token never allows more than that user may do, and is revoked when the user
+    /// is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<UserName>,
     /// When it expires, by the wall clock.
@@ -194,19 +196,20 @@ pub struct Change {
     pub index: Generation,
     /// When it was made.
     pub at: Timestamp,
-    /// Who made it.
-    pub by: Author,
+    /// Who made the change.
+    #[serde(rename = "by")]
+    pub author: Author,
     /// The part of the cluster that it concerns.
     pub place: Scope,
     /// The workspace of that part.
     pub within: Option<WorkspaceId>,
-    /// True if only administrators may see it, because it is about access.
+    /// True if only administrators may see the change, because it is about access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_private: bool,
     /// The name of its workspace, which may have been deleted since.
     pub workspace: Option<WorkspaceStub>,
     /// The name of its application.
     pub application: Option<String>,
-    /// What was done, in words.
+    /// The description of the change.
     pub text: String,
 }

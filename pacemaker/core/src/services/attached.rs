@@ -156,7 +156,7 @@ pub struct AttachService {
     pub application: ApplicationId,
     /// The name of the service in this application.
     pub name: ServiceName,
-    /// The service. None detaches it, and keeps its data.
+    /// The service. None detaches the service, and keeps its data.
     pub service: Option<ServiceSpec>,
     /// The service of another application, if the service is borrowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]

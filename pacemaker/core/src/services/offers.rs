@@ -32,7 +32,7 @@ pub struct ChangeOffer {
     pub name: PluginName,
     /// The new offer. None withdraws it.
     pub offer: Option<Offer>,
-    /// True if its server has moved with all its data.
+    /// True if the offer's server has moved with all its data.
     #[serde(default)]
     pub is_moved: bool,
 }
@@ -122,7 +122,7 @@ impl Transition<'_> {
     /// Keeps existing services on their server if the offer excludes their workspace from now on.
     fn keep_on_server(&mut self, name: &PluginName, offer: &Offer) {
         let state = &*self.state;
-        let mut staying: Vec<(ApplicationId, ServiceName)> = Vec::new();
+        let mut exempt_services: Vec<(ApplicationId, ServiceName)> = Vec::new();
         for application in state.applications.values() {
             let is_excluded =
                 state.workspaces.get(&application.workspace).is_some_and(|workspace| !offer.is_for(&workspace.stub));
@@ -131,12 +131,12 @@ impl Transition<'_> {
             }
             for service in application.services.iter().chain(&application.services_being_removed) {
                 if state.uses_offer(name, application, service) {
-                    staying.push((application.id, service.name.clone()));
+                    exempt_services.push((application.id, service.name.clone()));
                 }
             }
         }
 
-        for (application, service) in staying {
+        for (application, service) in exempt_services {
             if let Some(application) = self.application(application) {
                 application.exempt_services.insert(service);
             }

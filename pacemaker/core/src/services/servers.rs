@@ -46,14 +46,14 @@ use crate::transition::Transition;
 /// The only instance type of a server.
 const INSTANCE_TYPE: &str = "server";
 /// The directory with a server's data.
-const DATA: &str = "data";
+const DATA_DIRECTORY: &str = "data";
 /// The variable with the password of the account that creates other accounts.
-const PASSWORD: &str = "SERVER_PASSWORD";
+const PASSWORD_VARIABLE: &str = "SERVER_PASSWORD";
 /// How long a server may take until it listens. After a power cut, it reads its log again, and must not be stopped
 /// meanwhile.
 const START_TIMEOUT: Span = Span::seconds(3_600);
 /// How long a server may take to stop.
-const GRACE: Span = Span::seconds(60);
+const STOP_GRACE_PERIOD: Span = Span::seconds(60);
 /// The number of names to try. Nobody has more applications whose names differ only in a number.
 const NAMES_MAX: u32 = 100;
 
@@ -104,7 +104,7 @@ pub struct MakeServer {
     pub password: Sealed,
     /// The server's image, if it has one. The image is in the log, so that every pacemaker derives the same release.
     pub image: Option<Box<ImageSpec>>,
-    /// Its toolchain, if it does not run the node's program.
+    /// The server's toolchain, if it does not run the node's program.
     pub tool: Option<Box<ToolSpec>>,
 }
 
@@ -153,7 +153,7 @@ impl LogCommand for MakeServer {
             None => state.name_for_server(owner, &self.service)?,
         };
         let invalid = |error: NameError| RejectionCode::Invalid.with(error.to_string());
-        let mut spec = spec(server, name.clone()).map_err(invalid)?;
+        let mut spec = server_version_spec(server, name.clone()).map_err(invalid)?;
         if let Some(image) = &self.image {
             use_image(&mut spec, image).map_err(invalid)?;
         }
@@ -168,7 +168,7 @@ impl LogCommand for MakeServer {
             serves: Some(ServiceReference { application: self.application, service: self.service.clone() }),
             ..Application::new(&state.counters, owner.workspace, name)
         });
-        if let Ok(name) = PASSWORD.parse::<VariableName>() {
+        if let Ok(name) = PASSWORD_VARIABLE.parse::<VariableName>() {
             let password = Value::Secret(self.password.clone());
             application.settings.all.insert(name, password);
         }
@@ -367,7 +367,7 @@ impl State {
             .take(32)
             .collect();
         let label = match label.trim_matches('-') {
-            "" => DATA,
+            "" => DATA_DIRECTORY,
             label => label,
         };
 
@@ -401,7 +401,7 @@ impl Application {
 }
 
 /// The version of the application that represents a server.
-fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
+fn server_version_spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
     Ok(VersionSpec {
         skips_comparison: false,
         standby: false,
@@ -426,14 +426,14 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             sandbox: SandboxSpec::default(),
             placement: PlacementSpec::default(),
             hostnames: Vec::new(),
-            // No router sends requests there, but its heart still gives it a port.
+            // No router sends requests to the server, but its heart still gives it a port.
             standalone: true,
             exclusive: true,
             leased: false,
             overlap: None,
             env: std::collections::BTreeMap::new(),
             health: None,
-            stop: StopSpec { signal: server.stop, grace: GRACE },
+            stop: StopSpec { signal: server.stop, grace: STOP_GRACE_PERIOD },
             limits: Limits::default(),
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
@@ -446,6 +446,6 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             crons: Vec::new(),
             rules: common::rules::RulesSpec::default(),
         }],
-        services: vec![ServiceSpec::new(ServiceName::parse(DATA)?, PluginName::parse(FILESYSTEM)?)],
+        services: vec![ServiceSpec::new(ServiceName::parse(DATA_DIRECTORY)?, PluginName::parse(FILESYSTEM)?)],
     })
 }

@@ -17,13 +17,13 @@ use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
 /// The extension that no toolchain has.
-const ROUTING: &str = "pgrouting";
+const ROUTING_EXTENSION: &str = "pgrouting";
 
 /// The request for the toolchain of a major version with some extensions. None if no toolchain has them.
 fn request(extensions: &[String], major: u32) -> Option<ToolSpec> {
     let has = |prefix: &str| extensions.iter().any(|name| name.starts_with(prefix));
     let name = if has(tools::POSTGIS) { tools::POSTGIS } else { tools::POSTGRES };
-    (!has(ROUTING)).then(|| ToolSpec::new(name, &major.to_string()))
+    (!has(ROUTING_EXTENSION)).then(|| ToolSpec::new(name, &major.to_string()))
 }
 
 /// The major version that new databases get.
@@ -64,7 +64,7 @@ impl Application {
         let version = self.current_version().ok_or_else(|| invalid(format!("`{}` has never run", self.name)))?;
         let mut added = request(extensions, major).ok_or_else(|| {
             invalid(format!(
-                "no toolchain has the extension `{ROUTING}`: upgrade with the node's programs, without `--to`"
+                "no toolchain has the extension `{ROUTING_EXTENSION}`: upgrade with the node's programs, without `--to`"
             ))
         })?;
 

@@ -54,7 +54,7 @@ impl LogCommand for InviteUser {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let by = change.by.clone();
+        let by = change.author.clone();
 
         let existing = change.state.people.persons.get(&self.person).cloned();
         if existing.is_none() {
@@ -272,7 +272,7 @@ impl State {
         &self.people
     }
 
-    /// The roles of a user, including those of groups.
+    /// The roles of a user, including the roles of the user's groups.
     pub fn grants_of(&self, user: &User) -> Vec<Grant> {
         let group_grants = user.groups.iter().filter_map(|group| self.people.groups.get(group)).flatten();
         let mut grants = Vec::new();

@@ -42,8 +42,8 @@ impl State {
             .map(|change| ChangeView {
                 id: change.index,
                 at: change.at,
-                by: change.by.name.clone(),
-                address: change.by.address,
+                by: change.author.name.clone(),
+                address: change.author.address,
                 workspace: change.workspace.clone(),
                 application: change.application.clone(),
                 text: change.text.clone(),

@@ -20,7 +20,7 @@ pub struct SetSecondFactor {
     pub person: UserName,
     /// The hash of the password that the proposer has checked.
     pub password: Secret,
-    /// The new second factor, with the code that confirmed it. None removes it.
+    /// The new second factor, with the code that confirmed it. None removes the second factor.
     pub factor: Option<SecondFactor>,
     /// The session that requested this. A new second factor ends the user's other sessions.
     pub session: TokenId,

@@ -88,7 +88,7 @@ impl LogCommand for LogIn {
         let state = &mut *change.state;
         let hash = self.hash.as_str();
         if state.holder(hash).is_some() || state.token_role(hash).is_some() {
-            return Err(refused("a token already has this secret: create another one"));
+            return Err(login_rejection("a token already has this secret: create another one"));
         }
 
         let (name, mut user) = self.authenticate(state, now)?;
@@ -103,7 +103,7 @@ impl LogCommand for LogIn {
                 if !is_known && state.grants_of(&user).is_empty() {
                     return Err(without_roles(&name, &claims.groups));
                 }
-                let used_claims = &mut state.people.said;
+                let used_claims = &mut state.people.used_claims;
                 used_claims.retain(|_, until| now < *until);
                 used_claims.insert(claims.said.clone(), now.after(USED_CLAIMS_KEPT));
             }
@@ -155,14 +155,14 @@ impl LogIn {
             Proof::Provider(claims) => return self.user_from_claims(state, claims, now),
         };
 
-        let user = authenticated.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
+        let user = authenticated.ok_or_else(|| login_rejection("this login is not valid any more: log in again"))?;
         Ok((self.person.clone(), user.clone()))
     }
 
     fn user_from_claims(&self, state: &State, claims: &Claims, now: Timestamp) -> Result<(UserName, User), Rejection> {
         let users = &state.people;
-        if users.said.contains_key(&claims.said) {
-            return Err(refused("this response of the provider has already been used: log in again"));
+        if users.used_claims.contains_key(&claims.said) {
+            return Err(login_rejection("this response of the provider has already been used: log in again"));
         }
 
         let has_subject = |user: &User| user.subject.as_ref() == Some(&claims.subject);
@@ -172,7 +172,7 @@ impl LogIn {
 
         match users.persons.get(&self.person) {
             // Otherwise, someone could take a colleague's name, and get the roles that are meant for the colleague.
-            None if !claims.is_verified && self.person.as_str().contains('@') => Err(refused(format!(
+            None if !claims.is_verified && self.person.as_str().contains('@') => Err(login_rejection(format!(
                 "the provider has not verified the address `{}`. If only its administrators can change addresses, use \
                  `pm user provider … --trust-addresses`",
                 self.person
@@ -183,7 +183,7 @@ impl LogIn {
             }
             // An invitation to an e-mail address is for its verified owner.
             Some(user) if claims.is_verified && user.is_invited(now) => Ok((self.person.clone(), user.clone())),
-            Some(_) => Err(refused(format!(
+            Some(_) => Err(login_rejection(format!(
                 "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again \
                  (`pm user invite {0}`), or to remove that user",
                 self.person
@@ -212,7 +212,7 @@ impl LogCommand for LogOut {
     }
 }
 
-fn refused(reason: impl Into<String>) -> Rejection {
+fn login_rejection(reason: impl Into<String>) -> Rejection {
     RejectionCode::LoginRefused.with(reason)
 }
 
@@ -223,7 +223,7 @@ fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {
     } else {
         format!("none of the groups that the provider lists has a role ({})", listed.join(", "))
     };
-    refused(format!("`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"))
+    login_rejection(format!("`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"))
 }
 
 impl State {

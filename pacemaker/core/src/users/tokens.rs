@@ -20,7 +20,7 @@ use crate::text::check_text;
 use crate::transition::Transition;
 
 /// The ID that stands for the cluster's first tokens.
-const FIRST: TokenId = TokenId(0);
+const FIRST_TOKEN_ID: TokenId = TokenId(0);
 
 /// The name of the bearer of the cluster's first tokens.
 pub const ADMINISTRATOR: &str = "administrator";
@@ -100,7 +100,7 @@ impl LogCommand for CreateToken {
             role: self.role,
             scope: self.scope,
             created: change.now(),
-            by: change.by.clone(),
+            by: change.author.clone(),
             owner: self.owner.clone(),
             expires: self.expires,
             last_used: None,
@@ -148,7 +148,7 @@ impl LogCommand for RevokeToken {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
         let exists = match self.token {
-            FIRST => state.has_first_token(),
+            FIRST_TOKEN_ID => state.has_first_token(),
             id => state.tokens.values().any(|token| token.id == id),
         };
         if !exists {
@@ -157,13 +157,13 @@ impl LogCommand for RevokeToken {
         }
 
         let administrator = match self.token {
-            FIRST => Administrator::First,
+            FIRST_TOKEN_ID => Administrator::First,
             id => Administrator::Token(id),
         };
         state.check_administrators_without(&administrator)?;
 
         state.tokens.retain(|_, token| token.id != self.token);
-        if self.token == FIRST
+        if self.token == FIRST_TOKEN_ID
             && let Some(cluster) = &mut state.cluster
         {
             cluster.tokens.retain(|_, role| *role != TokenRole::Administrator);

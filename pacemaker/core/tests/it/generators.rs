@@ -214,14 +214,14 @@ pub(crate) struct RandomReport {
     pub(crate) port: Option<u16>,
 }
 
-/// Which version of which application.
+/// Selects an application and one of its versions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     pub(crate) application: u8,
     pub(crate) version: u8,
 }
 
-/// What a deployment is like.
+/// The properties of a generated deployment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) has_prepare: bool,

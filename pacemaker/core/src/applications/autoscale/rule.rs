@@ -67,8 +67,8 @@ struct LowDemandPeriod {
 #[derive(Clone, Copy, Debug)]
 struct Overload {
     /// The requests per second, and the instances that got them.
-    requests: u64,
-    instances: u32,
+    requests_per_second: u64,
+    instance_count: u32,
     /// From then on, the overload is forgotten as soon as the demand has halved. A slow database may have caused it.
     expires: Timestamp,
 }
@@ -83,7 +83,7 @@ pub struct ScalingDecision {
 }
 
 impl Scaler {
-    /// The quantity that a type should have, and why; none to leave it as it is.
+    /// Returns the quantity that a type should have, with the reason. None if the quantity should not change.
     pub fn decide(&mut self, scaled: &ScaledType, demand: Demand, now: Timestamp) -> Option<ScalingDecision> {
         let scale = &scaled.scale;
         let quantity = scaled.quantity;
@@ -110,7 +110,7 @@ impl Scaler {
         let (mut wanted, mut reason) = needed_quantity(scaled, steady_demand, FULL_PERCENT);
         if is_overloaded {
             let expires = now.after(Span(scale.cooldown.0.saturating_mul(OVERLOAD_COOLDOWNS)));
-            self.overload = Some(Overload { requests: demand.requests, instances: quantity, expires });
+            self.overload = Some(Overload { requests_per_second: demand.requests, instance_count: quantity, expires });
             let increased = quantity.saturating_add(quantity.div_ceil(2));
             if increased > wanted {
                 wanted = increased;
@@ -122,9 +122,9 @@ impl Scaler {
             return Some(ScalingDecision { quantity: wanted, reason });
         }
 
-        self.overload.take_if(|last| now > last.expires && demand.requests < last.requests / 2);
+        self.overload.take_if(|last| now > last.expires && demand.requests < last.requests_per_second / 2);
         let for_latency = self.overload.map_or(0, |last| {
-            instances_for(demand.requests.saturating_mul(last.instances.into()), last.requests, SHRINK_PERCENT)
+            instances_for(demand.requests.saturating_mul(last.instance_count.into()), last.requests_per_second, SHRINK_PERCENT)
         });
         let enough = needed_quantity(scaled, demand, SHRINK_PERCENT).0.max(for_latency).max(scale.min);
         let may_shrink = enough < quantity && !is_slow && !demand.is_partial;

@@ -201,7 +201,7 @@ impl Transition<'_> {
         carry_over.stopping.extend(&version.instances);
         application.versions.insert(target.version, version);
 
-        self.bind(target.application, Some(node));
+        self.bind_versions_to_node(target.application, Some(node));
         self.remember_services(target);
         if !is_new {
             self.carry_over(target, paths);

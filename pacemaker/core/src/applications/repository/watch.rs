@@ -63,7 +63,7 @@ pub struct RecordHook {
     pub application: ApplicationId,
     /// The forge that has the webhook.
     pub forge: Forge,
-    /// Its URL.
+    /// The webhook's URL.
     pub url: String,
 }
 
@@ -153,7 +153,7 @@ impl State {
     }
 }
 
-/// What a look changes.
+/// The changes that result from one look at the repository.
 struct LookEffect {
     /// The watch after the look.
     watch: Watch,
@@ -161,7 +161,7 @@ struct LookEffect {
 }
 
 impl RecordLook {
-    /// What this look changes. None if it changes nothing, as most looks do.
+    /// Returns the changes that result from this look at the repository. None if nothing changes, which is usual.
     fn effect(&self, application: &Application, now: Timestamp) -> Option<LookEffect> {
         let repository = application.repository.as_ref()?;
         if repository.watch.changed > self.began || repository.wanted.contains_key(&BRANCH) {

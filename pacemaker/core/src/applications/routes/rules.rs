@@ -1,4 +1,4 @@
-//! Combines the rules of a manifest with those that commands have set.
+//! Combines the rules of a manifest with the rules that commands have set.
 
 use common::application::InstanceTypeSpec;
 use common::rules::{ErrorPage, Guard, Restrictions, RouteRules};

@@ -13,7 +13,7 @@ pub const WINDOW: Span = Span::seconds(300);
 const BASELINE_MIN: u64 = 20;
 /// Fewer errors can be one visitor who reloads a page.
 const ERRORS_MIN: u64 = 10;
-/// With fewer requests, the 95th percentile is that of a cold start.
+/// With fewer requests, the 95th percentile only measures a cold start.
 const LATENCY_REQUESTS_MIN: u64 = 100;
 /// The margins: one percentage point of errors, and a tenth of a second.
 const ERROR_MARGIN_PER_MILLE: u64 = 10;

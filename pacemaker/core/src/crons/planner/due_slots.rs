@@ -56,7 +56,7 @@ impl<'a> CronPlanBuilder<'a> {
             }
 
             let mut next = |after| {
-                self.checks = self.checks.saturating_add(1);
+                self.checked_slot_count = self.checked_slot_count.saturating_add(1);
                 spec.runspec.next_after(after, &spec.timezone)
             };
             let Some(first) = next_unfired(record, record.considered, &mut next) else {

@@ -85,7 +85,7 @@ impl CronPlanner {
     }
 
     /// Begins the next attempts that are due, or gives them up if it is too late.
-    pub(super) fn claim(new_plan: &mut CronPlanBuilder<'_>) {
+    pub(super) fn claim_due_attempts(new_plan: &mut CronPlanBuilder<'_>) {
         let state = new_plan.state;
         for (application, claims) in &state.cron_index.claims {
             for (_, id) in claims.range(..=(new_plan.wall, RunId(u64::MAX))) {

@@ -17,7 +17,7 @@ use crate::state::State;
 const FIRST_BASE_AFTER: Span = Span::seconds(5 * 60);
 /// The shortest time between two base backups, unless a chain reaches its limits.
 const BASE_INTERVAL: Span = Span::seconds(24 * 60 * 60);
-/// Files that are merged into one: those of an hour of constant writes.
+/// The number of files that are merged into one. An hour of constant writes produces this many.
 const MERGED_FILES: usize = 60;
 /// Files are merged earlier when they have this size together, so that the result fits into a package.
 const MERGED_BYTES: u64 = 64 << 20;

@@ -84,7 +84,7 @@ impl LogCommand for OrderRecovery {
             None => {}
         }
 
-        let by = change.by.clone();
+        let by = change.author.clone();
         if let Some(backups) = change.backups(self.application, service) {
             backups.archive.recovery = Some(RecoveryView { to, by, backup: None, failure: None });
         }
@@ -133,7 +133,7 @@ impl Backups {
                 self.last = self.last.saturating_add(1);
                 let backup = Backup {
                     number: self.last,
-                    by: recovery.by.clone(),
+                    requested_by: recovery.by.clone(),
                     expires: Some(now.after(REPLACED_DATA_KEPT)),
                     occasion: Some(BackupReason::Recovery),
                     ..Backup::clone(backup)

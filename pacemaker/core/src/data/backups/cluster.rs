@@ -24,7 +24,7 @@ use crate::transition::Transition;
 const INTERVAL_MIN: Span = Span::seconds(3600);
 
 /// A service whose copy in the bucket is younger than this is not backed up again before a backup of the cluster.
-const FRESH: Span = Span::seconds(15 * 60);
+const FRESH_COPY_AGE_MAX: Span = Span::seconds(15 * 60);
 
 /// Orders a backup into the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -254,7 +254,7 @@ impl State {
 
         // An attempt after a failure only adds what is missing.
         let backups = &self.cluster_backups;
-        let age_max = if backups.failure.is_some() { backups.every.unwrap_or(FRESH) } else { FRESH };
+        let age_max = if backups.failure.is_some() { backups.every.unwrap_or(FRESH_COPY_AGE_MAX) } else { FRESH_COPY_AGE_MAX };
         let is_fresh = |copy: &DataCopy| {
             copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
         };

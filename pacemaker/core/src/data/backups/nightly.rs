@@ -15,7 +15,7 @@ use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::state::State;
 
-const NIGHTLY: BackupPlan = BackupPlan { hours: 24, keep: BACKUPS_KEPT };
+const NIGHTLY_PLAN: BackupPlan = BackupPlan { hours: 24, keep: BACKUPS_KEPT };
 /// The age at which a service gets its first backup: its migrations and imports are usually over.
 const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
@@ -37,7 +37,7 @@ pub struct NightlyUsage {
 }
 
 impl NightlyUsage {
-    /// The most that nightly backups may take: a quarter of what would be free without them.
+    /// The most space that nightly backups may take: a quarter of what would be free without them.
     pub fn budget(self, free: u64) -> u64 {
         free.saturating_add(self.total) / 4
     }
@@ -57,13 +57,13 @@ impl Application {
 impl Backups {
     /// The schedule in force for a kind of service that has nightly backups.
     pub fn schedule(&self) -> Option<BackupPlan> {
-        self.plan.or_else(|| (!self.is_off).then_some(NIGHTLY))
+        self.plan.or_else(|| (!self.is_off).then_some(NIGHTLY_PLAN))
     }
 
     /// The nightly backups that pacemakers store, oldest first.
     fn nightly(&self) -> impl DoubleEndedIterator<Item = &Backup> {
         self.ordinary_backups()
-            .filter(|backup| self.plan.is_none() && backup.by.is_none() && backup.place == BackupLocation::Pacemakers)
+            .filter(|backup| self.plan.is_none() && backup.requested_by.is_none() && backup.place == BackupLocation::Pacemakers)
     }
 
     /// True if no backup was made since `slot`, and none has failed recently.
@@ -90,7 +90,7 @@ impl State {
             && kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All)
             && self.check_backed_up(application, service).is_ok();
 
-        if has_nightly { backups.map_or(Some(NIGHTLY), Backups::schedule) } else { backups?.plan }
+        if has_nightly { backups.map_or(Some(NIGHTLY_PLAN), Backups::schedule) } else { backups?.plan }
     }
 
     /// The schedule in force for a service of the application with this ID.
@@ -98,8 +98,8 @@ impl State {
         self.schedule_of(self.applications.get(&id)?, service)
     }
 
-    /// The services whose nightly backup is due. `utc_offset` is that of the leader's time zone, in seconds. A backup
-    /// that was missed is made as soon as possible.
+    /// The services whose nightly backup is due. `utc_offset` is the offset of the leader's time zone, in seconds. A
+    /// backup that was missed is made as soon as possible.
     pub fn due_nightly(&self, now: Timestamp, utc_offset: i32) -> Vec<(ApplicationId, ServiceName)> {
         let is_due = |application: &Application, service: &ServiceName| {
             let slot = last_slot(application.id, service, now, utc_offset);

@@ -85,7 +85,8 @@ impl Backups {
             .ordinary_backups()
             .rfind(|backup| matches!(backup.consistency(), Some(FileConsistency::Frozen(_))))
             .map(|backup| backup.number);
-        // After several deletions, the first backup has the real data, and later ones often that of an empty service.
+        // After several deletions, the first backup has the real data, and later backups often contain an empty
+        // service.
         let first_final =
             self.kept.iter().find(|backup| backup.occasion == Some(BackupReason::Deletion)).map(|backup| backup.number);
 
@@ -101,7 +102,7 @@ impl Backups {
             if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0) {
                 return true;
             }
-            if backup.by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection) {
+            if backup.requested_by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection) {
                 return newest.since(backup.at) <= PROTECTED_PERIOD || last_good == Some(backup.number);
             }
             if let Some(occasion) = backup.occasion
@@ -114,7 +115,7 @@ impl Backups {
                 return true;
             }
 
-            let is_requested = backup.by.is_some() && protocol.supports(Feature::NightlyBackups);
+            let is_requested = backup.requested_by.is_some() && protocol.supports(Feature::NightlyBackups);
             let (count, limit) = if backup.set.is_some_and(|set| set.is_for_cluster) {
                 (&mut cluster_count, CLUSTER_SETS_KEPT)
             } else if is_requested {
@@ -152,7 +153,7 @@ impl Backups {
     /// are dropped sooner.
     pub(super) fn last_regular(&self) -> Option<&Backup> {
         self.ordinary_backups().rfind(|backup| {
-            backup.set.is_none_or(|set| !set.is_for_cluster) && backup.by.as_deref() != Some(POINT_AUTHOR)
+            backup.set.is_none_or(|set| !set.is_for_cluster) && backup.requested_by.as_deref() != Some(POINT_AUTHOR)
         })
     }
 
@@ -170,7 +171,7 @@ impl Backup {
             number: self.number,
             at: self.at,
             size: self.content.size,
-            by: self.by.clone(),
+            by: self.requested_by.clone(),
             expires: self.expires,
             occasion: self.occasion,
             set: self.set,

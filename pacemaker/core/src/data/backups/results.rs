@@ -241,7 +241,7 @@ impl Backups {
 
         let is_temporary = has_replaced || occasion.is_some();
         let backup = Backup {
-            by: wanted.by,
+            requested_by: wanted.requested_by,
             restored_size: result.restored_size,
             expires: (is_temporary && keeps_replaced).then(|| now.after(REPLACED_DATA_KEPT)),
             occasion,

@@ -44,7 +44,7 @@ impl LogCommand for AddUpload {
         let now = change.now();
         let protocol = change.state.protocol;
         let backup = Backup {
-            by: change.by.clone(),
+            requested_by: change.author.clone(),
             restored_size: self.restored_size,
             expires: Some(now.after(REPLACED_DATA_KEPT)),
             occasion: Some(BackupReason::Upload),

@@ -74,7 +74,7 @@ impl State {
         self.applications
             .values()
             .flat_map(Application::orders)
-            .any(|order| order.moves().is_some_and(|moves| moves.from == node) && order.by.as_deref() != Some(PLATFORM))
+            .any(|order| order.moves().is_some_and(|moves| moves.from == node) && order.requested_by.as_deref() != Some(PLATFORM))
     }
 
     /// True while files are leaving a node, or its drain has files or standbys that can leave.

@@ -88,7 +88,7 @@ impl LogCommand for StepFileStandby {
 
 impl FileStandby {
     /// Gives up the copy on a node.
-    pub(crate) fn leave(&mut self, node: NodeId) {
+    pub(crate) fn abandon_copy_on(&mut self, node: NodeId) {
         self.target.take_if(|copy| copy.node == node);
         self.complete.take_if(|(copy, _)| copy.node == node);
     }
@@ -145,7 +145,7 @@ impl Transition<'_> {
 
         for id in affected.map(|owner| owner.id).collect::<Vec<_>>() {
             self.update_file_standby(id, |record| {
-                record.leave(node);
+                record.abandon_copy_on(node);
                 record.former.remove(&node);
             });
             if !self.state.files_left_on(id, node).is_empty() {

@@ -385,7 +385,7 @@ impl Transition<'_> {
         self.end_switchover(id, Some(reason));
     }
 
-    /// Records the outcome of the move of a primary as that of the server's last order.
+    /// Records the outcome of the move of a primary as the outcome of the server's last order.
     fn end_switchover(&mut self, id: ApplicationId, failure: Option<&str>) {
         let at = self.now();
         if let Some(backups) = self.application(id).and_then(Application::directory_backups) {
@@ -489,7 +489,7 @@ impl Transition<'_> {
             .collect();
 
         for instance in surplus {
-            self.expose(instance, Exposure::Out);
+            self.set_exposure(instance, Exposure::Out);
             self.set_goal(instance, InstanceGoal::Registered, false);
         }
         if let Some(instance_type) = instance_type {

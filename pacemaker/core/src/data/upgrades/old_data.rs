@@ -43,7 +43,7 @@ impl LogCommand for DeleteOldData {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let server = change.state.upgradable(self.application, &self.service, None)?;
+        let server = change.state.find_upgradable_server(self.application, &self.service, None)?;
         if server.last_upgrade().is_none() {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
             return Err(RejectionCode::Invalid.with(reason));

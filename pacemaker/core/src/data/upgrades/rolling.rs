@@ -78,7 +78,7 @@ impl Transition<'_> {
             return;
         };
 
-        self.expose(old.id, Exposure::Out);
+        self.set_exposure(old.id, Exposure::Out);
         self.set_goal(old.id, InstanceGoal::Registered, false);
 
         let target = VersionTarget::new(id, old.version);

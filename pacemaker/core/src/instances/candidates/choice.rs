@@ -24,7 +24,7 @@ impl Candidates {
     ) -> Vec<NodeId> {
         if self.nodes.is_empty() {
             for id in state.nodes.keys() {
-                if let Some(candidate) = self.candidate(state, reports, *id) {
+                if let Some(candidate) = self.build_candidate(state, reports, *id) {
                     self.nodes.insert(*id, candidate);
                 }
             }
@@ -82,7 +82,7 @@ impl Candidates {
         let zones: Vec<Zone> = suitable.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let zone_best = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
+            let zone_best = suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
             best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
 
@@ -97,15 +97,15 @@ impl Candidates {
 
             counts.add(node, zone);
             if let Some(candidate) = self.nodes.get_mut(&node) {
-                candidate.starting = candidate.starting.saturating_add(1);
-                candidate.instances = candidate.instances.saturating_add(1);
-                let reserved = placement.spec.limits.memory.unwrap_or_default();
-                candidate.reserved = candidate.reserved.saturating_add(reserved);
+                candidate.starting_count = candidate.starting_count.saturating_add(1);
+                candidate.instance_count = candidate.instance_count.saturating_add(1);
+                let reserved_bytes = placement.spec.limits.memory.unwrap_or_default();
+                candidate.reserved_bytes = candidate.reserved_bytes.saturating_add(reserved_bytes);
                 // Planned instances are counted again once the plan has been applied.
                 candidate.changed = Generation(0);
             }
 
-            let zone_best = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
+            let zone_best = suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
             best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
 
@@ -132,7 +132,7 @@ struct RankInZone {
 impl SuitableNodes {
     /// The best node of a zone: the node with the fewest instances of the type, then the least loaded. No node has
     /// fewer than `fewest`, so the first node with that number is the best.
-    fn best(
+    fn best_node_in_zone(
         &mut self,
         nodes: &BTreeMap<NodeId, Candidate>,
         zone: Zone,

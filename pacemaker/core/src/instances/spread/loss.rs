@@ -20,17 +20,17 @@ impl State {
         &self,
         node: NodeId,
         reports: &NodeReports,
-        voters: usize,
+        voter_count: usize,
         answering: &BTreeSet<NodeId>,
     ) -> Option<NodeLoss> {
         let record = self.nodes.get(&node)?;
         let mut loss = NodeLoss::default();
 
         let remaining = answering.iter().filter(|voter| **voter != node).count();
-        let has_leader = remaining.saturating_mul(2) > voters;
+        let has_leader = remaining.saturating_mul(2) > voter_count;
         if !has_leader {
             loss.stops.push(format!(
-                "Nothing could be changed or replaced, because {remaining} of {voters} pacemakers would be left."
+                "Nothing could be changed or replaced, because {remaining} of {voter_count} pacemakers would be left."
             ));
         }
 
@@ -123,7 +123,7 @@ impl Model<'_> {
             group.placements.iter().filter(|(_, node)| *node == lost).map(|(instance, _)| instance.id).collect();
 
         for instance in instances {
-            let Some(to) = self.best(group, |node| node != lost) else {
+            let Some(to) = self.best_node(group, |node| node != lost) else {
                 return false;
             };
             self.record(group, instance, to);

@@ -89,7 +89,7 @@ pub(crate) struct Abandon;
 
 impl StepLogic for Abandon {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.abandon(target.application);
+        change.set_goals_to_absent(target.application);
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {

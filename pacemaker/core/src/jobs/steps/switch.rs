@@ -156,7 +156,7 @@ pub(crate) struct Retire;
 
 impl StepLogic for Retire {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.retire(target.application);
+        change.retire_previous_version(target.application);
     }
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {

@@ -17,7 +17,7 @@ pub struct BackupOrder {
     /// The action.
     pub kind: OrderKind,
     /// The user or token that requested it.
-    pub by: Option<String>,
+    pub requested_by: Option<String>,
     /// The set that it makes or restores.
     pub set: Option<BackupSet>,
     /// The stage of a restore or a move; none while it copies.
@@ -59,7 +59,7 @@ pub enum OrderKind {
 /// The stages of a restore or a move after the bulk of its data was copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderStage {
-    /// It waits for the rest of its set.
+    /// The order waits for the rest of its set.
     Loaded,
     /// The new data is being put in place while the application runs.
     Switching,
@@ -70,7 +70,7 @@ pub enum OrderStage {
 impl BackupOrder {
     /// An order that has no number yet.
     pub const fn new(kind: OrderKind) -> Self {
-        Self { order: 0, kind, by: None, set: None, stage: None }
+        Self { order: 0, kind, requested_by: None, set: None, stage: None }
     }
 
     /// An order for an ordinary backup, with this number.
@@ -186,14 +186,14 @@ impl From<StoredOrder> for BackupOrder {
             },
         };
 
-        Self { order: stored.order, kind, by: stored.by, set: stored.set, stage: stored.stage }
+        Self { order: stored.order, kind, requested_by: stored.by, set: stored.set, stage: stored.stage }
     }
 }
 
 impl From<BackupOrder> for StoredOrder {
     fn from(order: BackupOrder) -> Self {
         let mut stored =
-            Self { order: order.order, by: order.by, set: order.set, stage: order.stage, ..Self::default() };
+            Self { order: order.order, by: order.requested_by, set: order.set, stage: order.stage, ..Self::default() };
 
         match order.kind {
             OrderKind::BackUp(occasion) => stored.occasion = occasion,

@@ -124,7 +124,7 @@ pub struct CronReport {
     pub instance: Option<InstanceId>,
     /// The HTTP status of the response.
     pub status: Option<u16>,
-    /// When it ended, by the wall clock of the pacemaker that made it.
+    /// When the attempt ended, by the wall clock of the pacemaker that made it.
     pub ended: Timestamp,
     /// How long it took, by a monotonic clock.
     pub duration: Span,

@@ -153,7 +153,7 @@ fn run(world: &mut World, command: &Command) {
 }
 
 /// The deployment of an older `pm`, which the cluster does not observe.
-fn unobserved(world: &mut World, line: &str) -> Command {
+fn unobserved_deployment(world: &mut World, line: &str) -> Command {
     let mut request = requests::upload(world, DEFAULT, &manifest("", line, ""));
     request.options.observation = Some(Observation::default());
     request.options.is_observed_by_caller = true;
@@ -163,7 +163,7 @@ fn unobserved(world: &mut World, line: &str) -> Command {
 fn cluster_with_two_releases(line: &str) -> World {
     let mut world = cluster();
     for _ in 0..2 {
-        let command = unobserved(&mut world, line);
+        let command = unobserved_deployment(&mut world, line);
         run(&mut world, &command);
     }
     world
@@ -177,13 +177,13 @@ fn every_change_keeps_a_late_database_once() {
         let id = application(&world, DEFAULT).id;
         let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
         let command = match change {
-            "deploy" => unobserved(&mut world, PLANNED),
+            "deploy" => unobserved_deployment(&mut world, PLANNED),
             "restart" => Command::Restart(Restart { application: id }),
             _ => Command::Rollback(Rollback { application: id }),
         };
 
         run_with_database(&mut world, &command);
-        let again = unobserved(&mut world, PLANNED);
+        let again = unobserved_deployment(&mut world, PLANNED);
         run_with_database(&mut world, &again);
 
         assert_eq!(kept_paths(&world), "`notes.db`", "{change}");
@@ -200,7 +200,7 @@ fn database_is_kept_on_its_node_after_scaling_to_zero() {
     let scale = Scale { application: application(&world, DEFAULT).id, quantities: [(type_name("web"), 0)].into() };
     world.apply(&Command::Scale(scale)).unwrap();
     serve_until(&mut world, |world| !world.state.instances().contains_key(&writer));
-    let command = unobserved(&mut world, PLANNED);
+    let command = unobserved_deployment(&mut world, PLANNED);
 
     run_with_database(&mut world, &command);
 
@@ -211,7 +211,7 @@ fn database_is_kept_on_its_node_after_scaling_to_zero() {
 #[test]
 fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
     let mut world = cluster_with_two_releases(PLANNED);
-    let command = unobserved(&mut world, PLANNED);
+    let command = unobserved_deployment(&mut world, PLANNED);
     let job = begin(&mut world, &command, Behaviour::Good);
     serve_until(&mut world, |world| world.state.due_search(job).is_some());
 
@@ -224,7 +224,7 @@ fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
 #[test]
 fn manifest_of_a_user_decides_what_is_kept() {
     let mut world = cluster_with_two_releases("");
-    let command = unobserved(&mut world, "");
+    let command = unobserved_deployment(&mut world, "");
 
     run_with_database(&mut world, &command);
 

@@ -7,7 +7,7 @@ use pacemaker_core::records::definitions::Definition;
 use super::{manifest, type_name};
 
 /// Reads a manifest whose type `web` has one more line, and an override.
-fn overridden(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
+fn read_with_override(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
     parse_with(&manifest("", line, ""), &with_override(key, value).overrides).map(|checked| checked.spec)
 }
 
@@ -36,7 +36,7 @@ fn an_override_has_the_effect_of_editing_the_manifest() {
         ("", "stop.signal", "QUIT", "stop: {signal: QUIT}"),
         ("stop: {signal: INT}", "stop_grace_period", "2m", "stop: {signal: INT, grace: 2m}"),
     ] {
-        let spec = overridden(line, key, value).unwrap();
+        let spec = read_with_override(line, key, value).unwrap();
 
         assert_eq!(spec, parse(&manifest("", edited, "")).unwrap().spec, "{key}={value}");
     }
@@ -48,6 +48,6 @@ fn unknown_keys_and_invalid_values_are_refused() {
 
     assert!(unknown.unwrap_err().message.contains("cannot be set"));
     for (key, value) in [("limits.memroy", "1G"), ("memory", "plenty"), ("stop.signal", "STOP"), ("port", "70000")] {
-        assert!(overridden("", key, value).is_err(), "{key}={value}");
+        assert!(read_with_override("", key, value).is_err(), "{key}={value}");
     }
 }

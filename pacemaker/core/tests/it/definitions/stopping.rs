@@ -16,12 +16,12 @@ use super::{
 use crate::world::{Behaviour, World};
 
 /// The number of processes of `web` and of `worker`.
-fn running(world: &World, workspace: &str) -> [usize; 2] {
+fn count_processes(world: &World, workspace: &str) -> [usize; 2] {
     ["web", "worker"].map(|instance_type| processes(world, workspace, instance_type).len())
 }
 
 /// A publication that has stopped the original and waits for its backup, and the original's earlier definition.
-fn publishing() -> (World, JobId, Definition) {
+fn begin_publication() -> (World, JobId, Definition) {
     let mut world = world_with(&manifest("keep: [data]", "", ""));
     edit(&mut world, |wanted| {
         wanted.domains.extend([domain("shop.example.com")]);
@@ -31,12 +31,12 @@ fn publishing() -> (World, JobId, Definition) {
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
     serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
-    assert_eq!(running(&world, DEFAULT), [0, 0]);
+    assert_eq!(count_processes(&world, DEFAULT), [0, 0]);
     (world, job, original)
 }
 
 fn assert_resumed(world: &mut World, original: &Definition) {
-    serve_until(world, |world| running(world, DEFAULT) == [1, 1]);
+    serve_until(world, |world| count_processes(world, DEFAULT) == [1, 1]);
     assert_eq!(definition(world, DEFAULT), *original);
     assert!(definition(world, LIVE).domains.is_empty());
     assert!(processes(world, LIVE, "worker").is_empty());
@@ -50,32 +50,32 @@ fn stopped_application_fires_no_crons_until_it_is_started() {
     world.crons.fired.clear();
     world.run_for(61_000);
 
-    assert_eq!(running(&world, DEFAULT), [0, 0]);
+    assert_eq!(count_processes(&world, DEFAULT), [0, 0]);
     assert!(world.crons.fired.is_empty());
 
     run(&mut world, |world| Ok(requests::start(world, DEFAULT)));
     world.eventually("a cron fires", 61_000, |world| !world.crons.fired.is_empty());
-    assert_eq!(running(&world, DEFAULT), [1, 1]);
+    assert_eq!(count_processes(&world, DEFAULT), [1, 1]);
 }
 
 #[test]
 fn publication_moves_the_domains_and_the_workers() {
-    let (mut world, job, original) = publishing();
+    let (mut world, job, original) = begin_publication();
 
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
     world.run_for(2_000);
 
     assert_eq!(definition(&world, LIVE).domains, original.domains);
     assert_eq!(definition(&world, DEFAULT).stopped, Some(Stopped::Background));
-    assert_eq!(running(&world, DEFAULT), [1, 0]);
-    assert_eq!(running(&world, LIVE), [1, 1]);
+    assert_eq!(count_processes(&world, DEFAULT), [1, 0]);
+    assert_eq!(count_processes(&world, LIVE), [1, 1]);
 }
 
 #[test]
 fn original_resumes_with_its_domains_if_the_backup_or_the_restore_fails() {
     let failure = Some("the disk is full");
     for outcomes in [vec![failure], vec![None, failure]] {
-        let (mut world, job, original) = publishing();
+        let (mut world, job, original) = begin_publication();
 
         for outcome in outcomes {
             let due = world.state.pending_orders().remove(0);
@@ -89,7 +89,7 @@ fn original_resumes_with_its_domains_if_the_backup_or_the_restore_fails() {
 
 #[test]
 fn original_resumes_with_its_domains_if_the_publication_is_aborted() {
-    let (mut world, job, original) = publishing();
+    let (mut world, job, original) = begin_publication();
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
@@ -99,7 +99,7 @@ fn original_resumes_with_its_domains_if_the_publication_is_aborted() {
 
 #[test]
 fn only_the_platform_runs_one_off_commands_during_a_publication() {
-    let (mut world, _, _) = publishing();
+    let (mut world, _, _) = begin_publication();
     let by_platform = requests::one_off(&world, DEFAULT);
     let by_user = requests::by_user(&world, by_platform.clone());
 
@@ -124,7 +124,7 @@ fn publication_does_not_stop_the_original_while_a_one_off_command_runs() {
     world.run_for(1_000);
 
     assert_eq!(definition(&world, DEFAULT).stopped, None);
-    assert_eq!(running(&world, DEFAULT), [1, 1]);
+    assert_eq!(count_processes(&world, DEFAULT), [1, 1]);
 
     world.apply(&Command::AbortJob(AbortJob { job: shell })).unwrap();
     assert_eq!(finish(&mut world, job), JobState::Succeeded);

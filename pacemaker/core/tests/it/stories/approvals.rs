@@ -18,7 +18,7 @@ fn repetition() -> UseApproval {
 }
 
 /// A cluster with the approver `laura`, in which one request waits.
-fn waiting(seed: u64) -> World {
+fn world_with_waiting_request(seed: u64) -> World {
     let mut world = World::new(seed, 1);
     let application = world.deploy_ok(&hello(1)).application;
     protect(&mut world, application);
@@ -56,7 +56,7 @@ fn approve(world: &mut World, user: &str) -> Result<Outcome, Rejection> {
 
 #[test]
 fn channels_are_told_about_a_request() {
-    let mut world = waiting(331);
+    let mut world = world_with_waiting_request(331);
     let channel = subscribe(&mut world, Scope::Cluster);
 
     record_alerts(&mut world);
@@ -66,7 +66,7 @@ fn channels_are_told_about_a_request() {
 
 #[test]
 fn correct_password_of_another_user_approves_nothing() {
-    let mut world = waiting(332);
+    let mut world = world_with_waiting_request(332);
     world.apply(&invite("omar", None)).unwrap();
     world.apply(&log_in("omar", "first", invited("omar"), Some("hash"))).unwrap();
 
@@ -79,7 +79,7 @@ fn correct_password_of_another_user_approves_nothing() {
 /// A6
 #[test]
 fn proposed_approver_is_known_whatever_the_details_say() {
-    let world = waiting(334);
+    let world = world_with_waiting_request(334);
 
     let is_proposed = |name: &str| world.state.is_proposed_approver(&name.parse().unwrap(), world.now);
 
@@ -88,7 +88,7 @@ fn proposed_approver_is_known_whatever_the_details_say() {
 
 #[test]
 fn approval_expires_after_an_hour() {
-    let mut world = waiting(333);
+    let mut world = world_with_waiting_request(333);
 
     approve(&mut world, "laura").unwrap();
 

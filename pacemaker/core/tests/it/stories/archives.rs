@@ -16,7 +16,7 @@ use crate::world::{Behaviour, World};
 
 const MINUTE: Span = Span::seconds(60);
 
-fn running(seed: u64) -> World {
+fn running_world(seed: u64) -> World {
     let (mut world, spec) = shop(seed, POSTGRES);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
@@ -37,20 +37,20 @@ fn record_event(world: &mut World, event: ArchiveEvent) {
 }
 
 /// A stored file that reaches the present, and the head after it.
-fn file(world: &mut World, content: &str) -> (Backup, LogHead) {
+fn store_file(world: &mut World, content: &str) -> (Backup, LogHead) {
     let content = world.upload(&format!("{content} {}", world.now));
     let head = LogHead { lineage: "1/1".to_owned(), position: world.now.0, tail: Digest::of(b""), transactions: 0 };
     (Backup::new(world.now, content, BackupLocation::Pacemakers), head)
 }
 
 pub(super) fn base(world: &mut World) {
-    let (base, head) = file(world, "base");
+    let (base, head) = store_file(world, "base");
     let chain = Chain { major: 15, database: "shop".to_owned(), files: vec![base], unmerged: 0 };
     record_event(world, ArchiveEvent::Base { chain, head });
 }
 
-fn log(world: &mut World) -> ArchiveEvent {
-    let (file, head) = file(world, "log");
+fn next_log_event(world: &mut World) -> ArchiveEvent {
+    let (file, head) = store_file(world, "log");
     ArchiveEvent::Log {
         after: archive(world).head.clone().unwrap(),
         merges: !archive(world).files_to_merge().is_empty(),
@@ -60,9 +60,9 @@ fn log(world: &mut World) -> ArchiveEvent {
 }
 
 /// Does the leader's work after a period with changes.
-fn round(world: &mut World, after: Span) {
+fn run_archive_round(world: &mut World, after: Span) {
     world.now = world.now.after(after);
-    let event = log(world);
+    let event = next_log_event(world);
     record_event(world, event);
     if archive(world).needs_base(world.now) {
         base(world);
@@ -75,18 +75,18 @@ fn recovery(to: Timestamp) -> OrderRecovery {
 
 #[test]
 fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
-    let mut world = running(1);
+    let mut world = running_world(1);
     base(&mut world);
     let first = archive(&world).chains[0].files[0].content.digest.clone();
 
     for _ in 0..130 {
-        round(&mut world, MINUTE);
+        run_archive_round(&mut world, MINUTE);
     }
     assert_eq!(archive(&world).files().count(), 1 + 2 + 8);
     assert!(world.state.referenced_packages().contains(&first));
 
     for _ in 0..12 * 24 {
-        round(&mut world, Span::seconds(3_600));
+        run_archive_round(&mut world, Span::seconds(3_600));
     }
 
     let [window] = view(&world).windows[..] else {
@@ -99,11 +99,11 @@ fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
 
 #[test]
 fn log_that_another_task_has_already_archived_is_ignored() {
-    let mut world = running(2);
+    let mut world = running_world(2);
     base(&mut world);
     world.now = world.now.after(MINUTE);
-    let late_event = log(&mut world);
-    round(&mut world, MINUTE);
+    let late_event = next_log_event(&mut world);
+    run_archive_round(&mut world, MINUTE);
     let before = archive(&world).clone();
 
     record_event(&mut world, late_event);
@@ -113,9 +113,9 @@ fn log_that_another_task_has_already_archived_is_ignored() {
 
 #[test]
 fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
-    let mut world = running(3);
+    let mut world = running_world(3);
     base(&mut world);
-    round(&mut world, MINUTE);
+    run_archive_round(&mut world, MINUTE);
     let time_in_gap = world.now.after(Span(1));
     world.now = world.now.after(MINUTE);
 
@@ -138,7 +138,7 @@ fn point_in_time_recovery_works_after_the_machine_is_lost() {
     let wanted = recovery(world.now);
 
     world.apply(&Command::OrderRecovery(wanted.clone())).unwrap();
-    let record = RecordRecovery { order: wanted, outcome: Ok(Box::new(file(&mut world, "dump").0)) };
+    let record = RecordRecovery { order: wanted, outcome: Ok(Box::new(store_file(&mut world, "dump").0)) };
     world.apply(&Command::RecordRecovery(record)).unwrap();
 
     let number = view(&world).recovery.unwrap().backup;
@@ -153,7 +153,7 @@ fn point_in_time_recovery_works_after_the_machine_is_lost() {
 
 #[test]
 fn a_failing_archive_is_an_alert_until_it_works_again() {
-    let mut world = running(199);
+    let mut world = running_world(199);
 
     record_event(&mut world, ArchiveEvent::Status(Some("full".to_owned())));
     let failing = world.state.alerts(world.now);
@@ -188,7 +188,7 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
 
 #[test]
 fn limit_on_files_drops_nothing_from_a_protected_archive() {
-    let mut world = running(7);
+    let mut world = running_world(7);
     protect(&mut world, SHOP);
 
     for _ in 0..=ARCHIVE_FILES_MAX {

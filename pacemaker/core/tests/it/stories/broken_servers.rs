@@ -10,7 +10,7 @@ use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, shop};
 use crate::world::{Behaviour, World};
 
 /// A restore, and the order that empties its server.
-fn emptying() -> (World, [DueOrder; 2]) {
+fn begin_emptying_server() -> (World, [DueOrder; 2]) {
     let (mut world, spec) = shop(1, POSTGRES);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
@@ -39,7 +39,7 @@ fn success(due: &DueOrder) -> Command {
 #[test]
 fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
     for rotation in 0..2 {
-        let (mut world, [restore, swap]) = emptying();
+        let (mut world, [restore, swap]) = begin_emptying_server();
         let job = world.state.job_of_order(SHOP, &name(), Some(restore.order.order)).unwrap();
         let mut commands = [Command::AbortJob(AbortJob { job }), success(&swap)];
         commands.rotate_left(rotation);
@@ -57,7 +57,7 @@ fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
 
 #[test]
 fn restored_database_is_not_reported_as_missing_by_an_earlier_check() {
-    let (mut world, [restore, swap]) = emptying();
+    let (mut world, [restore, swap]) = begin_emptying_server();
     let earlier_check =
         RecordDropped { application: SHOP, service: name(), last_order: restore.order.order - 1, is_dropped: true };
 

@@ -64,7 +64,7 @@ fn back_up(world: &mut World, key: &str) {
     record_outcome(world, Ok(Some(written(number, key))));
 }
 
-fn abandoned(world: &World) -> Vec<String> {
+fn abandoned_keys(world: &World) -> Vec<String> {
     world.state.abandoned_objects().into_values().flatten().collect()
 }
 
@@ -82,18 +82,18 @@ fn object_is_deleted_once_no_backup_or_restore_uses_it() {
     let mut world = world();
     back_up(&mut world, "first");
     back_up(&mut world, "second");
-    assert_eq!(abandoned(&world), [""; 0]);
+    assert_eq!(abandoned_keys(&world), [""; 0]);
 
     world.apply(&order_task(BackupTask::Restore(Some(1)))).unwrap();
     world.apply(&keep_only(1)).unwrap();
-    assert_eq!(abandoned(&world), [""; 0], "the first is being restored");
+    assert_eq!(abandoned_keys(&world), [""; 0], "the first is being restored");
     record_outcome(&mut world, Ok(None));
 
-    assert_eq!(abandoned(&world), ["first"]);
+    assert_eq!(abandoned_keys(&world), ["first"]);
 
     let removed = RecordRemovedObjects { bucket: 1, keys: BTreeSet::from(["first".to_owned()]) };
     world.apply(&Command::RecordRemovedObjects(removed)).unwrap();
-    assert_eq!(abandoned(&world), [""; 0]);
+    assert_eq!(abandoned_keys(&world), [""; 0]);
     assert_eq!(world.state.known_objects(), BTreeSet::from(["second".to_owned()]));
 }
 
@@ -121,7 +121,7 @@ fn duplicate_backup_made_by_a_second_leader_is_deleted() {
         let refusal = record_backup(key).unwrap_err();
         assert_eq!(refusal.code, RejectionCode::Stale);
     }
-    assert_eq!(abandoned(&world), [second]);
+    assert_eq!(abandoned_keys(&world), [second]);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn backup_newer_than_the_restored_cluster_state_is_not_deleted() {
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "next");
 
-    assert_eq!(abandoned(&world), ["first"]);
+    assert_eq!(abandoned_keys(&world), ["first"]);
     assert!(!world.state.known_objects().contains("lost"));
 }
 
@@ -161,7 +161,7 @@ fn unknown_backup_is_adopted_in_chronological_order_and_replaces_none() {
     let backups = world.state.backups_of(APPLICATION, &service()).unwrap();
     let numbers: Vec<u64> = backups.kept.iter().map(|backup| backup.number).collect();
     assert_eq!(numbers, [1, 3, 2]);
-    assert_eq!(abandoned(&world), [""; 0]);
+    assert_eq!(abandoned_keys(&world), [""; 0]);
 
     let refusal = world.apply(&adopt).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid);
@@ -198,7 +198,7 @@ fn backups_from_before_the_upgrade_are_deleted_when_discarded() {
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "second");
 
-    assert_eq!(abandoned(&world), ["first"]);
+    assert_eq!(abandoned_keys(&world), ["first"]);
 }
 
 #[test]
@@ -260,13 +260,13 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     }
     record(&mut world, Err("the bucket is full".to_owned()));
 
-    assert_eq!(abandoned(&world), [""; 0]);
+    assert_eq!(abandoned_keys(&world), [""; 0]);
     assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
     assert!(!world.state.is_cluster_backup_due(world.now));
     assert!(world.state.is_cluster_backup_due(world.now.after(Span::seconds(3600))));
 
     record(&mut world, Ok("day-8".to_owned()));
-    assert_eq!(abandoned(&world), ["day-1"]);
+    assert_eq!(abandoned_keys(&world), ["day-1"]);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
 
     for hour in 1..=9 {
@@ -314,5 +314,5 @@ fn backups_after_changes_only_replace_each_other() {
         assert_eq!(world.state.unsaved_change(world.now), None);
     }
 
-    assert_eq!(abandoned(&world), ["1", "2", "3", "4", "5", "6"]);
+    assert_eq!(abandoned_keys(&world), ["1", "2", "3", "4", "5", "6"]);
 }

@@ -54,7 +54,7 @@ fn due(world: &World, now: Timestamp) -> Vec<String> {
     world.state.due_certificates(now).into_iter().map(|certificate| certificate.name).collect()
 }
 
-fn missing(world: &World, now: Timestamp) -> Vec<String> {
+fn names_without_certificate(world: &World, now: Timestamp) -> Vec<String> {
     world.state.certificates_view(now).missing.into_iter().map(|certificate| certificate.name).collect()
 }
 
@@ -198,11 +198,11 @@ fn removed_domain_is_not_reported_as_missing_a_certificate() {
             }))
             .unwrap();
     }
-    assert_eq!(missing(&world, now), ["https://ca.test", "shop.example.com"]);
+    assert_eq!(names_without_certificate(&world, now), ["https://ca.test", "shop.example.com"]);
 
     world.apply(&Command::RemoveDomain(RemoveDomain { application, name })).unwrap();
 
-    assert_eq!(missing(&world, now), ["https://ca.test"]);
+    assert_eq!(names_without_certificate(&world, now), ["https://ca.test"]);
 }
 
 #[test]

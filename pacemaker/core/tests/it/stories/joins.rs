@@ -68,7 +68,7 @@ impl Cluster {
         self.apply(&serde_json::from_value(command).unwrap()).unwrap();
     }
 
-    fn token(&mut self, secret: &str, roles: &[Role]) {
+    fn create_token(&mut self, secret: &str, roles: &[Role]) {
         self.apply(&Command::CreateJoinToken(CreateJoinToken {
             hash: hash(secret),
             roles: roles.iter().copied().collect(),
@@ -92,7 +92,7 @@ fn token_admits_one_machine_and_the_join_can_be_retried() {
     assert_eq!(cluster.join("first", 2, &[Role::Heart]), joined);
 
     let other = cluster.join("first", 3, &[Role::Heart]);
-    assert_eq!(code(other), RejectionCode::TokenRefused);
+    assert_eq!(rejection_code(other), RejectionCode::TokenRefused);
 }
 
 #[test]
@@ -102,12 +102,12 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
         [("guessed", &[Role::Heart][..]), ("expired", &[Role::Heart]), ("first", &[Role::Heart, Role::Pacemaker])]
     {
         let refusal = cluster.join(secret, 2, roles);
-        assert_eq!(code(refusal), RejectionCode::TokenRefused, "{secret}");
+        assert_eq!(rejection_code(refusal), RejectionCode::TokenRefused, "{secret}");
     }
 
     cluster.now = START.after(Span(1_000));
     let late = cluster.join("first", 2, &[Role::Heart]);
-    assert_eq!(code(late), RejectionCode::TokenRefused);
+    assert_eq!(rejection_code(late), RejectionCode::TokenRefused);
     assert_eq!(cluster.state.nodes().len(), 1);
 }
 
@@ -141,7 +141,7 @@ fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     cluster.apply(&third).unwrap();
     cluster.now = cluster.now.after(Span::seconds(60));
     let late = cluster.join("third", 3, &[Role::Heart]);
-    assert_eq!(code(late), RejectionCode::TokenRefused);
+    assert_eq!(rejection_code(late), RejectionCode::TokenRefused);
 }
 
 #[test]
@@ -153,10 +153,10 @@ fn node_never_does_more_than_its_token_granted() {
         node: NodeId(2),
         description: node(2, &[Role::Heart, Role::Pacemaker]),
     }));
-    assert_eq!(code(greedy), RejectionCode::TokenRefused);
+    assert_eq!(rejection_code(greedy), RejectionCode::TokenRefused);
     let spoofed =
         cluster.apply(&Command::DescribeNode(DescribeNode { node: NodeId(2), description: node(1, &[Role::Heart]) }));
-    assert_eq!(code(spoofed), RejectionCode::Invalid);
+    assert_eq!(rejection_code(spoofed), RejectionCode::Invalid);
 }
 
 #[test]
@@ -167,12 +167,12 @@ fn removed_node_is_refused_and_its_id_is_not_reused() {
 
     assert!(!cluster.state.is_node(NodeId(2)));
     let again = cluster.join("first", 2, &[Role::Heart]);
-    assert_eq!(code(again), RejectionCode::TokenRefused);
+    assert_eq!(rejection_code(again), RejectionCode::TokenRefused);
     let described =
         cluster.apply(&Command::DescribeNode(DescribeNode { node: NodeId(2), description: node(2, &[Role::Heart]) }));
-    assert_eq!(code(described), RejectionCode::NodeNotFound);
+    assert_eq!(rejection_code(described), RejectionCode::NodeNotFound);
 
-    cluster.token("second", &[Role::Heart]);
+    cluster.create_token("second", &[Role::Heart]);
     let joined = cluster.join("second", 2, &[Role::Heart]);
     assert_eq!(joined, Ok(Outcome::Node(NodeId(3))));
 }
@@ -180,11 +180,11 @@ fn removed_node_is_refused_and_its_id_is_not_reused() {
 #[test]
 fn joining_with_the_key_of_another_node_is_refused() {
     let mut cluster = Cluster::new();
-    cluster.token("second", &[Role::Pacemaker, Role::Heart]);
+    cluster.create_token("second", &[Role::Pacemaker, Role::Heart]);
 
     let thief = cluster.join("second", 1, &[Role::Heart]);
 
-    assert_eq!(code(thief), RejectionCode::Invalid);
+    assert_eq!(rejection_code(thief), RejectionCode::Invalid);
     // The refused join has not used up the token.
     assert_eq!(cluster.join("second", 2, &[Role::Heart]), Ok(Outcome::Node(NodeId(2))));
 }
@@ -192,7 +192,7 @@ fn joining_with_the_key_of_another_node_is_refused() {
 #[test]
 fn tokens_are_bounded_and_forgotten_some_time_after_they_expire() {
     let mut cluster = Cluster::new();
-    cluster.token("second", &[Role::Router]);
+    cluster.create_token("second", &[Role::Router]);
     assert_eq!(cluster.state.join_tokens().unwrap().len(), 2);
 
     let endless = cluster.apply(&Command::CreateJoinToken(CreateJoinToken {
@@ -201,10 +201,10 @@ fn tokens_are_bounded_and_forgotten_some_time_after_they_expire() {
         expires: START.after(Span::seconds(8 * 24 * 3600)),
         ttl: None,
     }));
-    assert_eq!(code(endless), RejectionCode::LimitExceeded);
+    assert_eq!(rejection_code(endless), RejectionCode::LimitExceeded);
 
     cluster.now = START.after(Span::seconds(3_700));
-    cluster.token("third", &[Role::Router]);
+    cluster.create_token("third", &[Role::Router]);
     assert_eq!(cluster.state.join_tokens().unwrap().len(), 1);
 }
 
@@ -212,7 +212,7 @@ fn hash(secret: &str) -> String {
     Digest::of(secret.as_bytes()).as_str().to_owned()
 }
 
-fn code(result: Result<Outcome, Rejection>) -> RejectionCode {
+fn rejection_code(result: Result<Outcome, Rejection>) -> RejectionCode {
     result.unwrap_err().code
 }
 
@@ -239,7 +239,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
     let mut cluster = Cluster::new();
     cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
     for number in [2, 3] {
-        cluster.token(&number.to_string(), &[Role::Router]);
+        cluster.create_token(&number.to_string(), &[Role::Router]);
         cluster.join(&number.to_string(), number, &[Role::Router]).unwrap();
         cluster.send(json!({ "SetPublicAddresses": { "node": number, "addresses": [format!("203.0.113.{number}")] } }));
     }
@@ -263,7 +263,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 false");
     cluster.send(json!({ "DrainNode": { "node": 3 } }));
     // A router without a public address is no replacement.
-    cluster.token("4", &[Role::Router]);
+    cluster.create_token("4", &[Role::Router]);
     cluster.join("4", 4, &[Role::Router]).unwrap();
     assert_eq!(attempt(&mut cluster, None), None);
 }

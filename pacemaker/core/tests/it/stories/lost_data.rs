@@ -1,4 +1,4 @@
-//! Data that one node has is not given up without asking, and nothing starts without it.
+//! Data that only one node has is not discarded without confirmation, and nothing starts without that data.
 
 use std::collections::BTreeMap;
 

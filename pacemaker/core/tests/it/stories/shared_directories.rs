@@ -33,7 +33,7 @@ fn offer(plugin: &str, path: &str, is_moved: bool) -> Command {
 }
 
 /// Two nodes that run two exclusive types with the shared directory `uploads`.
-fn deployed() -> World {
+fn deployed_world() -> World {
     let mut world = World::new(76, 2);
     world.apply(&offer(FILESYSTEM, "/mnt/nfs", false)).unwrap();
     let mut spec: VersionSpec = with_files();
@@ -43,15 +43,15 @@ fn deployed() -> World {
     world
 }
 
-fn assigned(world: &World, node: NodeId) -> Vec<AssignedInstance> {
+fn assigned_instances(world: &World, node: NodeId) -> Vec<AssignedInstance> {
     world.state.assignment(node, 1).unwrap().instances
 }
 
 #[test]
 fn instances_run_on_all_nodes_and_exclusive_ones_keep_their_lease() {
-    let world = deployed();
+    let world = deployed_world();
 
-    let instances = [NodeId(1), NodeId(2)].map(|node| assigned(&world, node).remove(0));
+    let instances = [NodeId(1), NodeId(2)].map(|node| assigned_instances(&world, node).remove(0));
 
     for instance in instances {
         let id = instance.subject.application_id;
@@ -63,7 +63,7 @@ fn instances_run_on_all_nodes_and_exclusive_ones_keep_their_lease() {
 
 #[test]
 fn moving_a_shared_directory_is_refused() {
-    let mut world = deployed();
+    let mut world = deployed_world();
     let application = *world.state.applications().keys().next().unwrap();
 
     let refusal = world.apply(&Command::MoveFiles(MoveFiles {
@@ -77,7 +77,7 @@ fn moving_a_shared_directory_is_refused() {
 
 #[test]
 fn path_in_use_changes_only_if_the_files_were_moved() {
-    let mut world = deployed();
+    let mut world = deployed_world();
     let mut refusal = |plugin, path| world.apply(&offer(plugin, path, false)).unwrap_err().code;
 
     assert_eq!(refusal(FILESYSTEM, "/mnt/other"), RejectionCode::Busy);
@@ -85,6 +85,6 @@ fn path_in_use_changes_only_if_the_files_were_moved() {
     assert_eq!(refusal(POSTGRES, "/mnt/nfs"), RejectionCode::Busy);
     world.apply(&offer(FILESYSTEM, "/mnt/other", true)).unwrap();
 
-    let instance = assigned(&world, NodeId(1)).remove(0);
+    let instance = assigned_instances(&world, NodeId(1)).remove(0);
     assert!(instance.shared_directories[0].folder.starts_with("/mnt/other"));
 }

@@ -152,7 +152,7 @@ fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
 }
 
 /// Five instances on one of three nodes, and the job that spreads them.
-fn rebalancing() -> (World, JobId) {
+fn begin_rebalancing() -> (World, JobId) {
     let mut world = World::new(76, 1);
     world.deploy_ok(&hello(5));
     add_nodes(&mut world, &[2, 3]);
@@ -174,7 +174,7 @@ fn rebalance(world: &mut World) {
 #[test]
 fn rebalancing_ends_whenever_it_is_aborted_or_its_leader_changes() {
     for (is_aborted, steps) in (0..280).step_by(40).flat_map(|steps| [(false, steps), (true, steps)]) {
-        let (mut world, job) = rebalancing();
+        let (mut world, job) = begin_rebalancing();
         for _ in 0..steps {
             rebalance(&mut world);
         }

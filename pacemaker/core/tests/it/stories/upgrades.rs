@@ -52,7 +52,7 @@ fn backing_up() -> World {
     world
 }
 
-fn switching() -> World {
+fn world_at_switch_step() -> World {
     let mut world = backing_up();
     let package = world.upload("backup");
     record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
@@ -78,7 +78,7 @@ fn server_is_not_stopped_without_a_backup() {
 
 #[test]
 fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
-    let mut world = switching();
+    let mut world = world_at_switch_step();
     assert!(server(&world).is_held);
 
     apply_step(&mut world, UpgradeOutcome::Failed("killed".to_owned()));
@@ -95,7 +95,7 @@ fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
 
 #[test]
 fn failed_upgrade_leaves_nothing_to_revert_to() {
-    let mut world = switching();
+    let mut world = world_at_switch_step();
 
     apply_step(&mut world, UpgradeOutcome::Failed("no space".to_owned()));
     apply_step(&mut world, UpgradeOutcome::Serving(15));
@@ -108,7 +108,7 @@ fn failed_upgrade_leaves_nothing_to_revert_to() {
 
 #[test]
 fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
-    let mut world = switching();
+    let mut world = world_at_switch_step();
     base(&mut world);
     protect(&mut world, SHOP);
     let readiness = |world: &World| world.state.plan_mark(SHOP, world.now);

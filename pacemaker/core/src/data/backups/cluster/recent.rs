@@ -17,7 +17,7 @@ use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The number of backups that are kept: a rehearsal may still be reading the backup before the newest.
-const KEPT: usize = 2;
+const RECENT_BACKUPS_KEPT: usize = 2;
 
 /// Records the result of a backup after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ impl LogCommand for RecordRecentBackup {
             if backups.kept.last().is_none_or(|scheduled| scheduled.at < backup.at) {
                 recent.kept.push(backup.clone());
             }
-            recent.kept.drain(..recent.kept.len().saturating_sub(KEPT));
+            recent.kept.drain(..recent.kept.len().saturating_sub(RECENT_BACKUPS_KEPT));
         }
 
         Ok(Outcome::Done)

@@ -125,7 +125,7 @@ impl LogCommand for RecordRescue {
             return Err(stale("the live files have moved"));
         };
 
-        // What had been set aside on the old machine has arrived with its files.
+        // The data that had been set aside on the old machine has arrived with its files.
         let expires = Some(now.after(REPLACED_DATA_KEPT));
         change.update_set_aside(id, |backups| {
             for backup in backups.iter_mut().filter(|backup| backup.left_on == Some(self.from)) {
@@ -304,7 +304,7 @@ impl Transition<'_> {
         };
 
         self.update_file_standby(id, |record| {
-            record.leave(moves.to);
+            record.abandon_copy_on(moves.to);
             record.trouble = None;
             if moves.is_takeover && has_source {
                 record.former.insert(moves.from, written_before.0);

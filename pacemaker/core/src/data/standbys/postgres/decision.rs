@@ -26,9 +26,9 @@ const UPDATE_TIMEOUT: Span = Span::seconds(900);
 pub struct Instruction {
     /// The server's node.
     pub node: NodeId,
-    /// Its address; none until it has been started.
+    /// The server's address; none until it has been started.
     pub address: Option<SocketAddr>,
-    /// Its role.
+    /// The server's role.
     pub request: SupervisorRequest,
 }
 

@@ -142,7 +142,7 @@ impl Project {
         self.world.apply(&Command::WantFetch(want)).unwrap();
     }
 
-    fn webhook(&mut self) {
+    fn send_webhook(&mut self) {
         self.want_fetch(Some(Forge::Gitea));
         self.fetch_unattended();
     }
@@ -313,7 +313,7 @@ impl Project {
             6 => self.push(Change::Elsewhere),
             7 => self.head = self.commits[self.head].parent,
             8 => self.commits[self.head].has_ended = true,
-            9..=11 => self.webhook(),
+            9..=11 => self.send_webhook(),
             12 => self.roll_back(),
             13 => self.connect(),
             14 if !self.is_token_revoked => self.deploy_by_hand(),
@@ -411,7 +411,7 @@ fn force_push_to_an_earlier_commit_is_explained_until_its_webhook_arrives() {
     project.head = 0;
     project.settle();
     assert_eq!(project.cause(), Some(HoldCause::ForcePush));
-    project.webhook();
+    project.send_webhook();
     project.settle();
 
     assert!(project.is_live(0));
