@@ -92,7 +92,7 @@ common::debug_fields!(Config, member, founder, advertise, data_dir, cluster_host
 pub struct ConfigError {
     /// The name of the field.
     pub field: &'static str,
-    /// What is expected of the value.
+    /// The rule that the value must follow.
     pub rule: String,
 }
 

@@ -113,7 +113,7 @@ pub(crate) struct OrderKey {
 #[derive(Debug)]
 pub(crate) struct PendingOrder {
     due: DueOrder,
-    tries: u32,
+    attempt_count: u32,
     /// The nodes on which it has been tried.
     tried: Vec<NodeId>,
     /// True if a swap was interrupted. The swap may lock the application out, or be complete: only its server knows.
@@ -132,7 +132,7 @@ impl Duty for BackupRunner {
                 order: due.order.order,
                 is_second_half: matches!(due.order.kind, OrderKind::Move { packed: Some(_), .. }),
             };
-            let pending = PendingOrder { is_half_done: due.order.is_switching(), due, tries: 0, tried: Vec::new() };
+            let pending = PendingOrder { is_half_done: due.order.is_switching(), due, attempt_count: 0, tried: Vec::new() };
             (key, pending)
         };
         state.pending_orders().into_iter().map(task_for).collect()
@@ -141,7 +141,7 @@ impl Duty for BackupRunner {
     async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
         let due = &pending.due;
         let replica = &self.context.replica;
-        pending.tries += 1;
+        pending.attempt_count += 1;
 
         let has_ended = |state: &State| {
             // If the note about a step of a move took long to commit, that step must not be repeated.
@@ -169,7 +169,7 @@ impl Duty for BackupRunner {
         // An application that has moved was already started often enough.
         let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
         let is_final = has_arrived || failure == Some(io::ErrorKind::StorageFull);
-        let may_repeat = pending.tries < TRIES && !is_final;
+        let may_repeat = pending.attempt_count < TRIES && !is_final;
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
                 tracing::info!(

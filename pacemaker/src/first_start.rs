@@ -18,7 +18,7 @@ use crate::http::{Api, check_new_paths, hidden_files, search_data};
 use crate::services;
 
 /// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
-const WATCH: Duration = Duration::from_secs(5);
+const NEW_DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Continues the deployments that wait for the leader.
@@ -99,7 +99,7 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
 
         // A new leader must first hear from the nodes.
         if has_reports {
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + WATCH);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + NEW_DATABASE_TIMEOUT);
             if !due.observation.may_create_database || Instant::now() >= deadline {
                 return Ok(None);
             }

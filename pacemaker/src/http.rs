@@ -142,7 +142,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Identifies a request in logs, here and at the client.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// What all handlers share.
+/// The state that all handlers share.
 pub(crate) struct Api {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
@@ -352,7 +352,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
                 .layer(SetRequestIdLayer::new(REQUEST_ID, MakeRequestUuid))
                 .layer(PropagateRequestIdLayer::new(REQUEST_ID))
                 .layer(TraceLayer::new_for_http().on_failure(()))
-                .layer(CatchPanicLayer::custom(panicked))
+                .layer(CatchPanicLayer::custom(panic_response))
                 .layer(DefaultBodyLimit::max(BODY_MAX_BYTES)),
         )
 }
@@ -446,7 +446,7 @@ async fn wrong_method() -> Failure {
 
 /// A panic in a handler fails one request, not the process: handlers hold no state of the cluster.
 #[expect(clippy::needless_pass_by_value, reason = "the layer passes the box by value")]
-fn panicked(cause: Box<dyn Any + Send + 'static>) -> Response {
+fn panic_response(cause: Box<dyn Any + Send + 'static>) -> Response {
     let message = cause
         .downcast_ref::<String>()
         .map(String::as_str)

@@ -44,7 +44,7 @@ use crate::monitoring::metrics::{Metrics, NodeReportLabel};
 
 /// The longest time between two passes of a leader, which is also how precisely it notices silent nodes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time between two counts of what is out of date. It is long, because each count reads every application.
+/// The time between two counts of outdated items. The interval is long, because each count reads every application.
 const OUTDATED_INTERVAL: Duration = Duration::from_secs(15);
 /// The most reports that wait for the loop: two roles of a thousand nodes. Beyond that, their senders wait.
 const INBOX_LENGTH: usize = 2_048;
@@ -427,7 +427,7 @@ impl LeaderLoop {
         self.has_proposal_failed = false;
     }
 
-    /// Sets the metric of what is out of date. It is 0 on followers.
+    /// Updates the metric that counts outdated items. The metric is 0 on followers.
     fn count_outdated(&self) {
         let now = self.replica.now();
         let count = if self.leadership.is_some() {

@@ -124,7 +124,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     result
 }
 
-/// What the tasks of the group need.
+/// The dependencies of the Raft group's tasks.
 struct GroupParts {
     peers: Peers,
     peer_events: mpsc::UnboundedReceiver<Event>,
@@ -362,7 +362,7 @@ async fn load_identity(config: &Config) -> Result<Identity, Error> {
     let directory = config.data_dir.clone();
     let member = config.member;
     let node_key = config.node_key.clone();
-    blocking(move || {
+    run_blocking(move || {
         host::create_private_directory(&directory)
             .map_err(|source| Error::Directory { path: directory.clone(), source })?;
         let has_log = pacemaker_raft::has_log(&directory);
@@ -381,7 +381,7 @@ async fn open_blobs(
     let identity = identity.clone();
     let peers = peers.clone();
     let metrics = metrics.clone();
-    blocking(move || {
+    run_blocking(move || {
         let blobs = Blobs::open(&directory, &peers, &metrics)
             .map_err(|source| Error::Directory { path: directory.clone(), source })?;
         // This comes last, because it makes the names of everything that was created in the directory durable.
@@ -391,7 +391,7 @@ async fn open_blobs(
     .await
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + Send + 'static) -> Result<T, Error> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + Send + 'static) -> Result<T, Error> {
     host::spawn_blocking(work).await.map_err(Error::Task)?
 }
 

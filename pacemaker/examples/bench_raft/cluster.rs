@@ -21,10 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Fallible;
 
-const ADMINISTRATOR: &str = "administrator-token-0123456789abcdef";
-const NODE: &str = "node-token-0123456789abcdef01234567890";
+const ADMINISTRATOR_TOKEN: &str = "administrator-token-0123456789abcdef";
+const NODE_TOKEN: &str = "node-token-0123456789abcdef01234567890";
 /// The number of idle connections that the client keeps for each host.
-const CONNECTIONS: usize = 1_000;
+const IDLE_CONNECTIONS_MAX: usize = 1_000;
 /// The size of the value in each write.
 const VALUE_BYTES: usize = 256;
 /// The delay before a refused request is tried again.
@@ -57,8 +57,8 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
         data_dir: PathBuf::from(directory),
         cluster_hostname: "localhost".to_owned(),
         routers: common::public_url::RouterPorts::plain(4253),
-        administrator_token: ADMINISTRATOR.to_owned(),
-        node_token: NODE.to_owned(),
+        administrator_token: ADMINISTRATOR_TOKEN.to_owned(),
+        node_token: NODE_TOKEN.to_owned(),
         settings: ClusterSettings { node_ttl: NODE_TTL, ..ClusterSettings::default() },
         wall_clock: WallClock::system(),
         ssh: None,
@@ -75,7 +75,7 @@ fn key(member: u64) -> String {
     format!("key-{member}")
 }
 
-/// What is measured.
+/// The system that is measured.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum System {
     Etcd,
@@ -117,7 +117,7 @@ impl Cluster {
             ports: free_ports()?,
             peer_ports: free_ports()?,
             processes: BTreeMap::new(),
-            http: reqwest::Client::builder().no_proxy().pool_max_idle_per_host(CONNECTIONS).build()?,
+            http: reqwest::Client::builder().no_proxy().pool_max_idle_per_host(IDLE_CONNECTIONS_MAX).build()?,
         };
 
         for index in 0..3 {
@@ -175,7 +175,7 @@ impl Cluster {
         for _ in 0..TRIES {
             for port in &self.ports[..=index] {
                 let url = format!("http://127.0.0.1:{port}/v1/nodes");
-                let request = self.http.post(url).bearer_auth(NODE).json(&description);
+                let request = self.http.post(url).bearer_auth(NODE_TOKEN).json(&description);
                 if let Ok(response) = request.send().await
                     && response.status().is_success()
                 {
@@ -198,7 +198,7 @@ impl Cluster {
     async fn wait_for_voters(&self) -> Fallible<()> {
         let url = format!("http://127.0.0.1:{}/v1/cluster/status", self.ports[0]);
         for _ in 0..TRIES {
-            if let Ok(response) = self.http.get(&url).bearer_auth(ADMINISTRATOR).send().await
+            if let Ok(response) = self.http.get(&url).bearer_auth(ADMINISTRATOR_TOKEN).send().await
                 && let Ok(status) = response.json::<Value>().await
                 && let Some(members) = status["members"].as_array()
                 && members.iter().filter(|member| member["part"] == "voter").count() == 3
@@ -213,7 +213,7 @@ impl Cluster {
     /// The term of the pacemakers' group.
     pub(crate) async fn term(&self) -> Fallible<u64> {
         let url = format!("http://127.0.0.1:{}/v1/cluster", self.ports[0]);
-        let view: Value = self.http.get(url).bearer_auth(ADMINISTRATOR).send().await?.json().await?;
+        let view: Value = self.http.get(url).bearer_auth(ADMINISTRATOR_TOKEN).send().await?.json().await?;
         Ok(view["term"].as_u64().ok_or("no term")?)
     }
 
@@ -237,7 +237,7 @@ impl Cluster {
         match self.system {
             System::Pacemaker(_) => {
                 let url = format!("http://127.0.0.1:{port}/v1/cluster");
-                let request = self.http.get(url).bearer_auth(ADMINISTRATOR);
+                let request = self.http.get(url).bearer_auth(ADMINISTRATOR_TOKEN);
                 let view: Value = request.send().await.ok()?.json().await.ok()?;
                 usize::try_from(view["leader"].as_u64()? - 1).ok()
             }
@@ -257,7 +257,7 @@ impl Cluster {
         let url = format!("http://127.0.0.1:{}{path}", self.ports[index]);
         let mut request = self.http.post(url).body(body).header(CONTENT_TYPE, "application/json");
         if self.system != System::Etcd {
-            request = request.bearer_auth(NODE);
+            request = request.bearer_auth(NODE_TOKEN);
         }
 
         match request.timeout(TRY_TIMEOUT).send().await {
@@ -293,7 +293,7 @@ impl Cluster {
     /// A request of an administrator to one of the pacemakers.
     pub(crate) fn admin_request(&self, index: usize, method: http::Method, path: &str) -> RequestBuilder {
         let url = format!("http://127.0.0.1:{}{path}", self.ports[index]);
-        self.http.request(method, url).bearer_auth(ADMINISTRATOR)
+        self.http.request(method, url).bearer_auth(ADMINISTRATOR_TOKEN)
     }
 
     /// Processor time of all processes so far.
@@ -328,7 +328,7 @@ impl Connection {
         let (path, body) = cluster.body(self.index, number);
         let mut request = http::Request::post(path).header(HOST, "127.0.0.1").header(CONTENT_TYPE, "application/json");
         if cluster.system != System::Etcd {
-            request = request.header(AUTHORIZATION, format!("Bearer {NODE}"));
+            request = request.header(AUTHORIZATION, format!("Bearer {NODE_TOKEN}"));
         }
 
         let request = request.body(Full::from(body))?;

@@ -14,18 +14,18 @@ use crate::cluster::{Cluster, System, TRIES, delay};
 use crate::table::Table;
 
 /// Nodes that take instances.
-const HEARTS: usize = 100;
+const HEART_COUNT: usize = 100;
 /// The most that a manifest may ask of one type.
 const INSTANCES_EACH: u64 = 1_000;
 /// Times that it is measured, each on a new cluster.
-const ROUNDS: usize = 3;
+const ROUND_COUNT: usize = 3;
 /// The source package's content.
-const PACKAGE: &[u8] = b"nothing";
+const PACKAGE_CONTENT: &[u8] = b"nothing";
 
 /// Prints the placements per second of each system. There is no value for etcd, which places nothing.
 pub(crate) async fn compare(systems: &[System], directory: &Path, placements: u64, table: &Table) -> Fallible<()> {
     let mut rates = vec![Vec::new(); systems.len()];
-    for round in 0..ROUNDS {
+    for round in 0..ROUND_COUNT {
         for (number, system) in systems.iter().enumerate() {
             let value = match system {
                 System::Etcd => f64::NAN,
@@ -45,17 +45,17 @@ pub(crate) async fn compare(systems: &[System], directory: &Path, placements: u6
 async fn measure(cluster: &Cluster, placements: u64) -> Fallible<f64> {
     let leader = cluster.leader().await?;
     let mut hearts = Vec::new();
-    for number in 0..HEARTS {
+    for number in 0..HEART_COUNT {
         hearts.push(register(cluster, leader, number).await?);
     }
 
-    let digest = Digest::of(PACKAGE);
+    let digest = Digest::of(PACKAGE_CONTENT);
     let path = format!("/v1/packages/{digest}");
     cluster
         .admin_request(leader, Method::PUT, &path)
         .header(UPLOAD_OFFSET, 0)
-        .header(UPLOAD_LENGTH, PACKAGE.len())
-        .body(PACKAGE)
+        .header(UPLOAD_LENGTH, PACKAGE_CONTENT.len())
+        .body(PACKAGE_CONTENT)
         .send()
         .await?
         .error_for_status()?;
@@ -120,7 +120,7 @@ async fn wait_until_placed(
     started: Instant,
 ) -> Fallible<Duration> {
     for _ in 0..TRIES {
-        if planned(cluster, leader).await? >= wanted {
+        if count_planned(cluster, leader).await? >= wanted {
             let mut sum = 0;
             for heart in hearts {
                 let path = format!("/v1/nodes/{heart}");
@@ -137,7 +137,7 @@ async fn wait_until_placed(
     Err("not everything is placed".into())
 }
 
-async fn planned(cluster: &Cluster, leader: usize) -> Fallible<u64> {
+async fn count_planned(cluster: &Cluster, leader: usize) -> Fallible<u64> {
     let metrics = cluster.admin_request(leader, Method::GET, "/metrics").send().await?;
     let text = metrics.error_for_status()?.text().await?;
     let line = text.lines().find_map(|line| line.strip_prefix("pm_pacemaker_actions_total "));

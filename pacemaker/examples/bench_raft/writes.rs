@@ -10,9 +10,9 @@ use crate::cluster::Cluster;
 use crate::table::Table;
 
 /// Clients at once, for each measurement.
-const CLIENTS: [usize; 3] = [1, 64, 1_000];
+const CLIENT_COUNTS: [usize; 3] = [1, 64, 1_000];
 
-/// What one measurement found.
+/// The results of one measurement.
 struct Measurement {
     per_second: f64,
     p50: Duration,
@@ -74,7 +74,7 @@ pub(crate) async fn compare(clusters: &[Arc<Cluster>], rounds: u64, time: Durati
         if round % 2 == 1 {
             order.reverse();
         }
-        for clients in CLIENTS.into_iter().filter(is_selected) {
+        for clients in CLIENT_COUNTS.into_iter().filter(is_selected) {
             for system in &order {
                 let measured = measure(&clusters[*system], clients, time).await?;
                 measurements.entry((clients, *system)).or_default().push(measured);
@@ -82,7 +82,7 @@ pub(crate) async fn compare(clusters: &[Arc<Cluster>], rounds: u64, time: Durati
         }
     }
 
-    for clients in CLIENTS.into_iter().filter(|clients| rounds > 0 && is_selected(clients)) {
+    for clients in CLIENT_COUNTS.into_iter().filter(|clients| rounds > 0 && is_selected(clients)) {
         let row = |name: &str, value_of: &dyn Fn(&Measurement) -> f64| {
             let values = (0..clusters.len())
                 .map(|system| measurements[&(clients, system)].iter().map(value_of).collect())

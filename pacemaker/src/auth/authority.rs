@@ -43,7 +43,7 @@ common::debug_fields!(Authority);
 /// Why the authority cannot be used, or did not sign.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// One of its files could not be read or written.
+    /// A file of the authority could not be read or written.
     #[error("could not use {}", path.display())]
     File {
         /// The file, or its directory.
@@ -51,7 +51,7 @@ pub enum AuthorityError {
         /// The cause.
         source: io::Error,
     },
-    /// Its files are damaged, or do not belong together.
+    /// The authority's certificate and key are damaged, or do not belong together.
     #[error("could not read the certificate and the key of the cluster's authority")]
     Damaged(#[source] rcgen::Error),
     /// The certificate belongs to another key.

@@ -50,7 +50,7 @@ pub(crate) enum LoginRefusal {
     Nameless,
 }
 
-/// What the provider says about a user.
+/// The provider's claims about a user.
 #[derive(Debug, Default)]
 struct UserClaims {
     email: Option<String>,
@@ -73,7 +73,7 @@ pub(crate) async fn check(
     access_token: Option<&Secret>,
     login: &Digest,
 ) -> Result<(UserName, Claims), LoginRefusal> {
-    let token = SignedToken::from_str(id_token.reveal()).map_err(refused)?;
+    let token = SignedToken::from_str(id_token.reveal()).map_err(login_refusal)?;
     let http = ProviderClient::new(&provider.issuer)?;
     let metadata = http.discover(&provider.issuer).await?;
 
@@ -91,7 +91,7 @@ pub(crate) async fn check(
         Some(nonce) if nonce.secret() != login.as_str() => Err("it is for another login".to_owned()),
         Some(_) | None => Ok(()),
     };
-    let signed_claims = token.claims(&verifier, check_nonce).map_err(refused)?;
+    let signed_claims = token.claims(&verifier, check_nonce).map_err(login_refusal)?;
 
     let mut user = UserClaims {
         email: signed_claims.email().map(|email| email.to_string()),
@@ -105,7 +105,7 @@ pub(crate) async fn check(
         let user_info: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
             fetch_user_info(&http, metadata, client, token, signed_claims.subject()).await?;
         if let Some(user_info) = user_info {
-            user.fill(&user_info, &provider.groups_claim);
+            user.fill_from_user_info(&user_info, &provider.groups_claim);
         }
     }
 
@@ -140,7 +140,7 @@ async fn fetch_user_info(
 }
 
 impl UserClaims {
-    fn fill(&mut self, user_info: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
+    fn fill_from_user_info(&mut self, user_info: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
         if self.email.is_none() {
             self.email = user_info.email().map(|email| email.to_string());
             self.is_verified = user_info.email_verified().unwrap_or_default();
@@ -175,6 +175,6 @@ fn groups(extra: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
     }
 }
 
-fn refused(error: impl std::error::Error) -> LoginRefusal {
+fn login_refusal(error: impl std::error::Error) -> LoginRefusal {
     LoginRefusal::Token(ProviderError::of(&error).0)
 }

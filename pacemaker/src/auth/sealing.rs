@@ -19,7 +19,7 @@ use pacemaker_core::records::settings::Sealed;
 use serde_json::{Value, json};
 
 /// The name under which the password of an offer is sealed.
-pub(crate) const OFFER: &str = "PM_OFFER";
+pub(crate) const OFFER_SEAL_NAME: &str = "PM_OFFER";
 
 /// Seals and opens secrets.
 pub(crate) struct Sealer {
@@ -100,7 +100,7 @@ impl Sealer {
 
     /// The password of an offer's account.
     pub(crate) fn open_offer(&self, Sealed(sealed): &Sealed) -> io::Result<Secret> {
-        let opened = self.open(OFFER, sealed).map_err(io::Error::other)?;
+        let opened = self.open(OFFER_SEAL_NAME, sealed).map_err(io::Error::other)?;
         Ok(Secret::new(opened))
     }
 

@@ -195,7 +195,7 @@ impl Members {
         }
 
         let caught_up = group.members.iter().filter(|member| !member.is_voter && self.has_caught_up(group, member));
-        let promoted = self.promotable(group, numbers(caught_up)).await;
+        let promoted = self.find_promotable_learners(group, numbers(caught_up)).await;
         if promoted.is_empty() {
             return Ok(());
         }
@@ -207,7 +207,7 @@ impl Members {
 
     /// The learners that get a vote. They must have caught up with the packages, too, so that what a majority has
     /// stays on a majority.
-    async fn promotable(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
+    async fn find_promotable_learners(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
         let voters = nodes(group.voters());
         loop {
             let promoted = pacemaker_core::nodes::membership::wanted_voters(&voters, &nodes(caught_up.clone()));

@@ -29,7 +29,7 @@ pub(crate) const REPLICA_LOG_SEARCH: &str = "/v1/replicas/logs/search";
 /// `PM-Log-Length`: how long the log is on the disk of the pacemaker that answers.
 pub(crate) const LOG_LENGTH: &str = "pm-log-length";
 /// `PM-Forwarded`: marks a request that another pacemaker forwarded. It is not forwarded again.
-pub(crate) const FORWARDED: &str = "pm-forwarded";
+pub(crate) const FORWARDED_HEADER: &str = "pm-forwarded";
 
 /// How long a peer may take to answer a request that only needs its disk.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ pub(crate) struct Group {
 /// Another pacemaker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// Its number in the group.
+    /// The peer's member number in the Raft group.
     pub(crate) member: u64,
     /// `host:port` of its API.
     address: String,

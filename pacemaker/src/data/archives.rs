@@ -28,7 +28,7 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
 /// The time between two rounds: the most that is lost together with the database's machine.
-const INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
+const ROUND_INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
 /// The time between two looks at the state while a server cannot be archived.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
 /// Rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
@@ -53,7 +53,7 @@ pub(crate) struct Archiver {
 pub(crate) struct ArchivedService {
     key: ServiceKey,
     /// Rounds that have failed in a row.
-    failures: u32,
+    failure_count: u32,
     base_failure: Option<BaseFailure>,
     /// The chains that this task has written to the index; none until it has read the index.
     indexed: Option<Vec<Chain>>,
@@ -72,7 +72,7 @@ impl Duty for Archiver {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
-        let task = |key: ServiceKey| ArchivedService { key, failures: 0, base_failure: None, indexed: None };
+        let task = |key: ServiceKey| ArchivedService { key, failure_count: 0, base_failure: None, indexed: None };
         state.archived_services().into_iter().map(|key| (key.clone(), task(key))).collect()
     }
 
@@ -116,18 +116,18 @@ impl Archiver {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Release) => self.release(task).await,
-            Some(ArchiveGoal::Archive) => self.round(task).await,
+            Some(ArchiveGoal::Archive) => self.run_round(task).await,
         };
 
         let failure = outcome.err().map(|error| error.to_string());
         if let Some(error) = &failure {
-            task.failures = task.failures.saturating_add(1);
+            task.failure_count = task.failure_count.saturating_add(1);
             tracing::info!(%application, %service, error, "could not archive the log of a database: trying again");
         } else {
-            task.failures = 0;
+            task.failure_count = 0;
         }
 
-        let is_certain = failure.is_none() || task.failures >= FAILURES_REPORTED;
+        let is_certain = failure.is_none() || task.failure_count >= FAILURES_REPORTED;
         let is_news = replica.read(|state| {
             let backups = state.backups_of(application, service);
             let had_failure = backups.is_some_and(|backups| backups.archive.failure.is_some());
@@ -138,7 +138,7 @@ impl Archiver {
             self.runner.propose_or_log(command).await;
         }
 
-        AttemptOutcome::RetryAfter(INTERVAL.get().saturating_sub(started.elapsed()))
+        AttemptOutcome::RetryAfter(ROUND_INTERVAL.get().saturating_sub(started.elapsed()))
     }
 
     async fn release(&self, task: &mut ArchivedService) -> io::Result<()> {
@@ -150,7 +150,7 @@ impl Archiver {
         self.runner.write_index(key, &mut task.indexed).await
     }
 
-    async fn round(&self, task: &mut ArchivedService) -> io::Result<()> {
+    async fn run_round(&self, task: &mut ArchivedService) -> io::Result<()> {
         let runner = &self.runner;
         let key = &task.key;
         let reader = runner.wal_reader(key).await?;
@@ -174,7 +174,7 @@ impl Archiver {
         } else if last_failure.is_none_or(|failure| failure.retry_at <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()
         {
-            let delay = INTERVAL.get().saturating_mul(task.failures).min(BASE_DELAY_MAX);
+            let delay = ROUND_INTERVAL.get().saturating_mul(task.failure_count).min(BASE_DELAY_MAX);
             let failure = self.begin_chain(key, &reader).await.err();
             task.base_failure =
                 failure.map(|error| BaseFailure { reason: error.to_string(), retry_at: Instant::now() + delay });

@@ -16,7 +16,7 @@ use super::{Attempt, BackupRunner};
 use crate::services::Transfer;
 
 /// The time between two looks at the server.
-const INTERVAL: host::Interval = host::Interval::new("broken_server", Duration::from_secs(1));
+const CHECK_INTERVAL: host::Interval = host::Interval::new("broken_server", Duration::from_secs(1));
 /// The failures after which a server counts as broken: more than it has after an ordinary crash.
 const FAILURES_MAX: u32 = 20;
 /// The longest observation of a server that neither works nor fails, because it is starting or does not answer.
@@ -72,7 +72,7 @@ impl BackupRunner {
             if failures == FAILURES_MAX {
                 return failure;
             }
-            host::delay(INTERVAL.get()).await;
+            host::delay(CHECK_INTERVAL.get()).await;
         }
     }
 }

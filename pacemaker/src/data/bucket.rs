@@ -21,7 +21,7 @@ use crate::auth::sealing::Sealer;
 use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The name under which a bucket's secret key is sealed.
-pub(crate) const SECRET: &str = "PM_BUCKET";
+pub(crate) const BUCKET_SEAL_NAME: &str = "PM_BUCKET";
 /// An upload has at most 10,000 parts.
 const PART_BYTES: usize = 32 << 20;
 /// Parts that are sent at once; each is kept in memory.
@@ -33,7 +33,7 @@ pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The time limit for repeating a request while a person waits for the result.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The region for stores that have none.
-const REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 
 /// An open bucket.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(crate) struct BucketStore {
 impl BucketStore {
     /// Opens a bucket of the cluster's state. Each request may take up to `timeout`, including its repetitions.
     pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
-        let secret = sealer.open(SECRET, &bucket.secret.0).map_err(io::Error::other)?;
+        let secret = sealer.open(BUCKET_SEAL_NAME, &bucket.secret.0).map_err(io::Error::other)?;
         let access = buckets::Bucket {
             url: bucket.url.clone(),
             endpoint: bucket.endpoint.clone(),
@@ -67,7 +67,7 @@ impl BucketStore {
 
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
-            .with_region(bucket.region.as_deref().unwrap_or(REGION))
+            .with_region(bucket.region.as_deref().unwrap_or(DEFAULT_REGION))
             .with_access_key_id(&bucket.access_key)
             .with_secret_access_key(bucket.secret.reveal())
             // A database reads as fast as it can load, and the stream may take that long.

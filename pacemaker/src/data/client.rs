@@ -19,7 +19,7 @@ use pacemaker_core::records::backups::{Backup, BackupLocation};
 use super::gzip::peek_dump;
 use super::{Attempt, BackupRunner};
 use crate::nodes::one_off::OneOffError;
-use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, append_tail};
+use crate::nodes::task::{ClientRequest, NODE_LOST_REASON, RunningTask, TaskEvent, append_tail};
 use crate::services::{Content, Transfer};
 
 impl BackupRunner {
@@ -199,6 +199,6 @@ pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
     };
 
     // If the client was lost, its work may be finished, or only half done.
-    let kind = if reason == LOST { io::ErrorKind::Interrupted } else { io::ErrorKind::Other };
+    let kind = if reason == NODE_LOST_REASON { io::ErrorKind::Interrupted } else { io::ErrorKind::Other };
     Err(io::Error::new(kind, reason))
 }

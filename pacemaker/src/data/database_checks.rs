@@ -16,7 +16,7 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::Transfer;
 
 /// The time between two checks of a database. Each costs a connection.
-const INTERVAL: host::Interval = host::Interval::new("database_check", Duration::from_secs(30));
+const CHECK_INTERVAL: host::Interval = host::Interval::new("database_check", Duration::from_secs(30));
 /// The time between two checks while the database is missing, and after a failed job, whose release command may have
 /// been killed.
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ impl Duty for DatabaseChecks {
         let recently_failed = state.recently_failed(AFTER_FAILURE, wall_clock());
         let checks = state.sql_databases().map(|(application, service)| {
             let is_urgent = recently_failed.contains(&application) || state.is_dropped(application, service);
-            let delay = if is_urgent { SHORT_INTERVAL } else { INTERVAL.get() };
+            let delay = if is_urgent { SHORT_INTERVAL } else { CHECK_INTERVAL.get() };
             DatabaseCheck { application, service: service.clone(), delay }
         });
         checks.map(|check| (check.clone(), check)).collect()

@@ -14,7 +14,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use crate::services::Content;
 
 /// The first bytes of gzip files.
-const MAGIC: &[u8] = &[0x1f, 0x8b];
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The compressed size of the part of a dump that names its extensions. They follow one line for each of its objects.
 const HEAD_COMPRESSED_BYTES: usize = 1 << 20;
 /// The size of that part as text.
@@ -65,7 +65,7 @@ pub(crate) fn compress(content: Content) -> Content {
 /// Compresses a stream, unless it already is compressed.
 pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Content> {
     let mut prefix = Vec::new();
-    while prefix.len() < MAGIC.len()
+    while prefix.len() < GZIP_MAGIC.len()
         && let Some(chunk) = content.try_next().await?
     {
         prefix.extend_from_slice(&chunk);
@@ -74,7 +74,7 @@ pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Conten
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is empty"));
     }
 
-    let is_gzip = prefix.starts_with(MAGIC);
+    let is_gzip = prefix.starts_with(GZIP_MAGIC);
     let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
     Ok(if is_gzip { content } else { compress(content) })
 }

@@ -23,7 +23,7 @@ use super::waiting::with_permit;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 
 /// The time from the start of a round to the start of the next. Two rounds may fail before the copy is a minute old.
-const INTERVAL: Duration = Duration::from_secs(15);
+const ROUND_INTERVAL: Duration = Duration::from_secs(15);
 /// The rounds that fail because of a standby's node before another node is tried. A reboot takes less.
 const FAILURES_MAX: u32 = 8;
 /// The time between two attempts to rescue files, which are safe where they are.
@@ -36,12 +36,12 @@ const NO_STEP_BEFORE_LAST_PASS: Option<Ready<io::Result<()>>> = None;
 #[derive(Clone, Debug)]
 pub(crate) struct FileStandbys(pub(crate) BackupRunner);
 
-/// What the rounds of one standby remember.
+/// The state that one standby keeps between rounds.
 pub(crate) struct Rounds {
     /// The application that has the files.
     application: ApplicationId,
     /// The rounds in a row that have failed because of the standby's node.
-    failures: u32,
+    failure_count: u32,
     freezes: FreezeBudget,
 }
 
@@ -54,7 +54,7 @@ impl Duty for FileStandbys {
             .applications()
             .values()
             .filter(|owner| owner.file_standby.is_wanted && state.active_standby(owner.id).is_some())
-            .map(|owner| (owner.id, Rounds { application: owner.id, failures: 0, freezes: FreezeBudget::default() }))
+            .map(|owner| (owner.id, Rounds { application: owner.id, failure_count: 0, freezes: FreezeBudget::default() }))
             .collect()
     }
 
@@ -68,8 +68,8 @@ impl Duty for FileStandbys {
 
         let round = async {
             let started = Instant::now();
-            let (step, frozen) = match self.target(rounds).await {
-                Ok(copy) => self.round(rounds, from, copy).await,
+            let (step, frozen) = match self.choose_target(rounds).await {
+                Ok(copy) => self.run_round(rounds, from, copy).await,
                 Err(reason) => (FileStandbyStep::Failed(reason), Duration::ZERO),
             };
 
@@ -81,7 +81,7 @@ impl Duty for FileStandbys {
                 self.0.propose_or_log(Command::StepFileStandby(StepFileStandby { application, step })).await;
             }
 
-            let interval = rounds.freezes.spend(frozen, INTERVAL);
+            let interval = rounds.freezes.spend(frozen, ROUND_INTERVAL);
             tokio::time::sleep_until(started + interval).await;
         };
 
@@ -97,7 +97,7 @@ impl Duty for FileStandbys {
 
 impl FileStandbys {
     /// Copies the changes. Returns the step that records the result, and for how long the application was frozen.
-    async fn round(&self, rounds: &mut Rounds, from: NodeId, copy: NodeCopy) -> (FileStandbyStep, Duration) {
+    async fn run_round(&self, rounds: &mut Rounds, from: NodeId, copy: NodeCopy) -> (FileStandbyStep, Duration) {
         let runner = &self.0;
         let replica = &self.0.context.replica;
         let started = Instant::now();
@@ -132,12 +132,12 @@ impl FileStandbys {
 
         match outcome {
             Ok((began, frozen)) => {
-                rounds.failures = 0;
+                rounds.failure_count = 0;
                 (FileStandbyStep::Copied(copy, began), frozen)
             }
             Err(failure) => {
                 if failure.node == copy.node {
-                    rounds.failures += 1;
+                    rounds.failure_count += 1;
                 }
                 // A client that fails does not report its freeze, which may have lasted for the whole round.
                 let frozen = match failure.error.kind() {
@@ -151,21 +151,21 @@ impl FileStandbys {
 
     /// The copy that gets the changes. Chooses a new node if there is no copy yet, or if the copy's node is being
     /// drained or keeps failing.
-    async fn target(&self, rounds: &mut Rounds) -> Result<NodeCopy, String> {
+    async fn choose_target(&self, rounds: &mut Rounds) -> Result<NodeCopy, String> {
         let runner = &self.0;
         let application = rounds.application;
         let read_target = |state: &State| state.active_standby(application)?.1.target;
         let current = runner.context.read(read_target);
 
         let needs_new_node = current.is_none_or(|copy| {
-            rounds.failures >= FAILURES_MAX || runner.context.read(|state| state.is_being_emptied(copy.node))
+            rounds.failure_count >= FAILURES_MAX || runner.context.read(|state| state.is_being_emptied(copy.node))
         });
         let tried = Vec::from_iter(current.map(|copy| copy.node));
         if needs_new_node && let Some(node) = runner.node_for_files(application, &tried).await {
             let step = FileStandbyStep::Place(node);
             let command = Command::StepFileStandby(StepFileStandby { application, step });
             propose_as_platform(&runner.proposer, command).await?;
-            rounds.failures = 0;
+            rounds.failure_count = 0;
         }
 
         let reason = "no other machine can run it: add one, or check `placement` and what `pm node show` lists";

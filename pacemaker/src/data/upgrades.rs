@@ -32,7 +32,7 @@ pub(crate) struct PendingStep {
     server: ApplicationId,
     serves: ServiceReference,
     upgrade: Upgrade,
-    tries: u32,
+    attempt_count: u32,
 }
 
 /// Identifies a step of an upgrade.
@@ -50,7 +50,7 @@ impl Duty for Upgrades {
     fn due(&mut self, state: &State) -> Vec<(StepKey, PendingStep)> {
         let steps = state.applications().values().filter_map(|server| {
             let (serves, upgrade) = server.serves.as_ref().zip(server.upgrade.as_deref())?;
-            let pending = PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), tries: 0 };
+            let pending = PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), attempt_count: 0 };
             let key = StepKey { server: server.id, order_number: upgrade.order, step: upgrade.step };
             Some((key, pending))
         });
@@ -58,7 +58,7 @@ impl Duty for Upgrades {
     }
 
     async fn attempt(&self, pending: &mut PendingStep) -> AttemptOutcome {
-        pending.tries += 1;
+        pending.attempt_count += 1;
         let server = pending.server;
         let upgrade = &pending.upgrade;
 
@@ -77,7 +77,7 @@ impl Duty for Upgrades {
         let outcome = match outcome {
             Ok(outcome) => outcome,
             // Another attempt at a task that has failed would only keep the server stopped for longer.
-            Err(error) if pending.tries < TRIES && error.kind() != io::ErrorKind::InvalidData => {
+            Err(error) if pending.attempt_count < TRIES && error.kind() != io::ErrorKind::InvalidData => {
                 tracing::info!(%server, %error, "could not carry out a step of an upgrade: trying again");
                 return AttemptOutcome::RetryAfter(DELAY);
             }
@@ -145,10 +145,10 @@ impl BackupRunner {
                     Some(major) => self.server_task(server, "check-to", &[major.into()]).await?,
                     None => self.server_task(server, "check", upgrade.undoes.as_slice()).await?,
                 };
-                // `major` refuses the empty versions that a malformed output leads to.
+                // `parse_major_version` refuses the empty versions that a malformed output leads to.
                 let (from, to) = output.split_once(' ').unwrap_or_default();
-                let from = major(from)?;
-                let to = major(to)?;
+                let from = parse_major_version(from)?;
+                let to = parse_major_version(to)?;
                 Ok(UpgradeOutcome::Possible(MajorVersions { from, to }))
             }
             UpgradeStep::BackUp => {
@@ -175,7 +175,7 @@ impl BackupRunner {
                 self.await_arrival(server).await?;
                 let context = self.context.clone();
                 let version = services::version(serves.application, &serves.service, &context).await?;
-                major(&version).map(UpgradeOutcome::Serving)
+                parse_major_version(&version).map(UpgradeOutcome::Serving)
             }
         }
     }
@@ -198,7 +198,7 @@ impl BackupRunner {
 }
 
 /// The major version, such as `17` for `17.2`.
-fn major(version: &str) -> io::Result<u32> {
+fn parse_major_version(version: &str) -> io::Result<u32> {
     let major = version.split('.').next().unwrap_or_default().parse();
     major.map_err(|_| io::Error::other(format!("`{version}` is not a version of PostgreSQL")))
 }

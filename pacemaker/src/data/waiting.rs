@@ -1,4 +1,4 @@
-//! The waits of an order: for its machine, its turn and its switch. The log of its job says what it is waiting for.
+//! Makes an order wait for its machine, its turn and its switch, and writes the reason for each wait to the job's log.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct BackupPermits {
     pub(super) backups: Semaphore,
     /// Also for moves. Users wait for restores and moves, so they do not queue behind backups.
     pub(super) restores: Semaphore,
-    /// For the rounds of standbys, most of which find little to copy.
+    /// The permits for the rounds of standbys. Most rounds find little to copy.
     pub(super) rounds: Semaphore,
 }
 

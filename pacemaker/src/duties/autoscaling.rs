@@ -23,7 +23,7 @@ use super::runner::{AttemptOutcome, Duty};
 use crate::monitoring::statistics::{MergedStatistics, StatisticsCollector, StatisticsRequest, point};
 
 /// The time between two decisions, and the longest wait for a `url`.
-const INTERVAL: Duration = Duration::from_secs(2);
+const DECISION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The share of a node's memory that new instances may fill, in percent. The rest is for deployments and bursts.
 const MEMORY_PERCENT: u64 = 85;
@@ -46,7 +46,7 @@ impl Duty for Autoscaling {
     type Key = ();
     type Task = Scalers;
 
-    const POLL_DELAY: Duration = INTERVAL;
+    const POLL_DELAY: Duration = DECISION_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), Scalers)> {
         if state.scaled_types().is_empty() { Vec::new() } else { vec![((), Scalers::new())] }
@@ -95,7 +95,7 @@ impl Duty for Autoscaling {
             }
         }
 
-        AttemptOutcome::RetryAfter(INTERVAL)
+        AttemptOutcome::RetryAfter(DECISION_INTERVAL)
     }
 }
 

@@ -18,7 +18,7 @@ use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest, point};
 
 /// The time between two comparisons.
-const INTERVAL: Duration = Duration::from_secs(3);
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Statistics end up to this many seconds ago.
 const STATISTICS_LAG: u64 = 2;
@@ -35,7 +35,7 @@ impl Duty for Canaries {
     type Key = ApplicationId;
     type Task = ApplicationId;
 
-    const POLL_DELAY: Duration = INTERVAL;
+    const POLL_DELAY: Duration = COMPARISON_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         state

@@ -44,7 +44,7 @@ use super::runner::{AttemptOutcome, Duty};
 use pacemaker_core::records::certificates::{Account, Acme, Authority};
 
 /// The name under which the account at an authority is sealed.
-const ACCOUNT: &str = "PM_ACME";
+const ACCOUNT_SEAL_NAME: &str = "PM_ACME";
 /// Hostnames that are looked up or signed for at once. Hostnames that wait for another attempt do not count.
 const LOOKUPS_AT_ONCE: usize = 8;
 /// The time after which certificates may have become due without a change.
@@ -176,7 +176,7 @@ impl CertificateIssuer {
             }
         };
 
-        let account = Account { credentials: self.context.sealer.seal(ACCOUNT, &credentials), thumbprint };
+        let account = Account { credentials: self.context.sealer.seal(ACCOUNT_SEAL_NAME, &credentials), thumbprint };
         let directory = acme.directory.clone();
         let command = Command::RecordAccount(RecordAccount { directory, account });
         if let Err(rejection) = self.propose(command).await {

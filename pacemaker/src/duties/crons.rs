@@ -63,7 +63,7 @@ const MINUTE_MS: u64 = 60_000;
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each pass. If many crons are due at once, they start over several passes, so that the API and the
 /// applications can run in between.
-const DELAY: Duration = Duration::from_millis(20);
+const PASS_DELAY: Duration = Duration::from_millis(20);
 /// A pacemaker that has been silent for this long will not report its runs.
 const GONE_AFTER: Duration = Duration::from_secs(30);
 /// The longest wait for the connection of a replaced run to close. That normally takes a moment.
@@ -71,7 +71,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a failed proposal, and before earlier runs are abandoned again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What the cron loop needs.
+/// The dependencies of the cron loop.
 #[derive(Debug)]
 pub(crate) struct CronParts {
     pub(crate) proposer: Proposer,
@@ -109,7 +109,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
     };
 
     let working = async move {
-        if shutdown.run_until_cancelled(crons.abandon()).await.is_some() {
+        if shutdown.run_until_cancelled(crons.abandon_interrupted_runs()).await.is_some() {
             crons.work(&shutdown).await;
         }
         drop(crons.unsent);
@@ -137,7 +137,7 @@ struct CronLoop {
 impl CronLoop {
     /// Abandons what this pacemaker was running before its process ended, because no other pacemaker can know the
     /// results.
-    async fn abandon(&self) {
+    async fn abandon_interrupted_runs(&self) {
         let proposer = &self.parts.proposer;
         loop {
             let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
@@ -183,14 +183,14 @@ impl CronLoop {
             changes.mark_unchanged();
             let now = self.parts.wall.now();
             self.in_flight.reconcile(&self.parts.replica, self.me, now);
-            self.lead().await;
+            self.track_leadership().await;
             deadline = self.tick().await;
-            host::delay(DELAY).await;
+            host::delay(PASS_DELAY).await;
         }
     }
 
     /// Notices when this pacemaker's leadership begins or ends.
-    async fn lead(&mut self) {
+    async fn track_leadership(&mut self) {
         let status = self.parts.proposer.status();
         if self.leading.is_some_and(|(led_status, _)| led_status == status) {
             return;

@@ -94,7 +94,8 @@ impl Examiner {
             .ok()
     }
 
-    /// True if the old release answers most of what fails in the new release. Scanners and dead databases break both.
+    /// True if the old release serves most of the requests that fail in the new release. Errors that are caused by
+    /// scanners or a dead database occur in both releases.
     async fn is_baseline_better(&self, id: ApplicationId) -> bool {
         // This fails only if the leadership is lost, which also ends the duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();

@@ -8,7 +8,7 @@ mod delivery;
 mod watching;
 mod worst_case;
 
-pub(crate) use self::channels::{ADDRESS, MAIL_PASSWORD, Sender, check_mail_server, receiver_of};
+pub(crate) use self::channels::{CHANNEL_SEAL_NAME, MAIL_PASSWORD, Sender, check_mail_server, receiver_of};
 pub(crate) use self::delivery::Deliveries;
 pub(crate) use self::watching::{AlertMonitor, Sources};
 pub(crate) use self::worst_case::OutageMonitor;

@@ -40,7 +40,7 @@ pub(crate) use self::previews::{AbandonedPreviews, OutdatedPreviews};
 pub(crate) use self::watch::RepositoryWatches;
 
 /// The name under which the secrets of a repository are sealed.
-const SEALED: &str = "PM_REPOSITORY";
+const REPOSITORY_SEAL_NAME: &str = "PM_REPOSITORY";
 /// The variable that tells a task what to fetch.
 const FETCH_VARIABLE: &str = "PM_FETCH";
 /// Connecting without disconnecting would need the webhook's secret, which is lost too.
@@ -65,12 +65,12 @@ impl Secrets {
     /// The secrets as they are stored in the state.
     pub(crate) fn seal(&self, context: &ClusterContext) -> serde_json::Result<Sealed> {
         let text = serde_json::to_string(self)?;
-        Ok(context.sealer.seal(SEALED, &text))
+        Ok(context.sealer.seal(REPOSITORY_SEAL_NAME, &text))
     }
 
     /// None if they were sealed by another cluster.
     pub(crate) fn open(Sealed(sealed): &Sealed, context: &ClusterContext) -> Option<Self> {
-        let text = context.sealer.open(SEALED, sealed).ok()?;
+        let text = context.sealer.open(REPOSITORY_SEAL_NAME, sealed).ok()?;
         serde_json::from_str(&text).ok()
     }
 }

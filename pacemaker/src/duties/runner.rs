@@ -59,7 +59,7 @@ pub(crate) async fn propose_as_platform(proposer: &Proposer, command: Command) -
     }
 }
 
-/// What follows an attempt.
+/// The next step after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttemptOutcome {
     /// The task ends. If it is still due, it starts again.
@@ -121,7 +121,7 @@ async fn lead(work: &TermWork, proposer: &Proposer, term: u64) {
     }
 }
 
-/// Starts the tasks that are due, and stops all of them when it is dropped.
+/// Starts the tasks that are due. Dropping the future stops all tasks.
 async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     let mut changes = replica.changes();
     let mut clock = host::ticker(POLL_INTERVAL);
@@ -135,7 +135,7 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
 
         for (key, task) in replica.read(|state| duty.due(state)) {
             if running.len() < D::CONCURRENCY && !running.contains_key(&key) {
-                running.insert(key, tasks.spawn(boxed(complete(duty.clone(), task))));
+                running.insert(key, tasks.spawn(boxed(attempt_until_done(duty.clone(), task))));
             }
         }
 
@@ -148,7 +148,7 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     }
 }
 
-async fn complete<D: Duty>(duty: D, mut task: D::Task) {
+async fn attempt_until_done<D: Duty>(duty: D, mut task: D::Task) {
     loop {
         let delay = match contain(duty.attempt(&mut task)).await {
             Ok(AttemptOutcome::Done) => return,

@@ -59,7 +59,7 @@ pub(crate) struct Standbys {
 pub(crate) struct WatchState {
     /// The application that runs the database's servers.
     server: ApplicationId,
-    /// What the supervisors have answered.
+    /// The reports of the supervisors.
     reports: ServerNodeReports,
     /// The start of the watch. The times in `reports` count from here.
     started: Instant,

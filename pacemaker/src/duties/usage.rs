@@ -23,13 +23,13 @@ use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest};
 use crate::nodes::requests::NodeRequests;
 
 /// The timeout for the disks of all nodes together: less than the timeout of a request.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const DISK_QUERY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Nodes that are asked at once.
 const CONCURRENCY: usize = 64;
 
 /// The time between the end of an hour and its record, in which nodes may restart.
-const DELAY: Span = Span::seconds(10 * 60);
+const RECORDING_DELAY: Span = Span::seconds(10 * 60);
 
 /// Measures usage.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ fn due_hour(state: &State) -> Option<Timestamp> {
     }
 
     let now = wall_clock();
-    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(DELAY) <= now)
+    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(RECORDING_DELAY) <= now)
 }
 
 impl Meter {
@@ -119,7 +119,7 @@ impl Meter {
 
     /// The use of each node's disk. Every node measures its data directory, and the state says who owns each part.
     pub(crate) async fn disks(&self) -> Vec<NodeDisk> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + DISK_QUERY_TIMEOUT;
         let requests = stream::iter(self.replica.read(State::nodes)).map(|node| async move {
             let measured = measure(&self.nodes, &node, deadline).await;
             (node, measured)

@@ -121,7 +121,7 @@ async fn check_page(api: &Api, due: &DueVisit, visitor: &Visitor, page: PageToCh
             "{address} responds with {status}, although the project has pages: \
              if it needs another command, name that in a Procfile"
         ));
-    } else if let Some(advice) = advice(api, due.application, status, &text).await {
+    } else if let Some(advice) = suggest_remedy(api, due.application, status, &text).await {
         warnings.push(format!("{address} responds with {status}: {advice}"));
     }
     if is_debug_page(&text) {
@@ -140,7 +140,7 @@ fn debug_warning(url: &str) -> String {
 }
 
 /// The remedy for a page that failed; none if the status may be intended.
-async fn advice(api: &Api, id: ApplicationId, status: StatusCode, page: &str) -> Option<String> {
+async fn suggest_remedy(api: &Api, id: ApplicationId, status: StatusCode, page: &str) -> Option<String> {
     // Django refuses unknown hostnames with 400, and Rails with 403.
     if !status.is_server_error() && ![StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status) {
         return None;
@@ -154,13 +154,13 @@ async fn advice(api: &Api, id: ApplicationId, status: StatusCode, page: &str) ->
     let failed = diagnosis::Failed {
         application: &argument,
         services: &services,
-        output: &format!("{page}\n{}", logs(api, id).await),
+        output: &format!("{page}\n{}", fetch_recent_logs(api, id).await),
     };
     diagnosis::diagnose(&failed).or_else(general_advice)
 }
 
 /// The last output of the first instance of each type; empty if the output cannot be read.
-async fn logs(api: &Api, id: ApplicationId) -> String {
+async fn fetch_recent_logs(api: &Api, id: ApplicationId) -> String {
     let first_instances = |state: &State| {
         let version = state.applications().get(&id)?.current_version()?;
         let instances = || version.instances.iter().filter_map(|id| state.instances().get(id));
@@ -172,7 +172,7 @@ async fn logs(api: &Api, id: ApplicationId) -> String {
     let texts = instances.into_iter().map(async |(instance, node)| {
         let path = format!("{}?tail={LOG_LINES}", HEART_LOG.path_to(&instance));
         let response = api.nodes.get(&node, &path).ok()?.timeout(TIMEOUT).send().await.ok()?;
-        Some(beginning(response).await)
+        Some(read_page_start(response).await)
     });
     join_all(texts).await.into_iter().flatten().collect()
 }
@@ -215,7 +215,7 @@ impl Visitor {
             let status = response.status();
             let location = if status.is_redirection() { response.headers().get(LOCATION) } else { None };
             let Some(location) = location else {
-                return Some(Landing::Page { url, status, text: beginning(response).await });
+                return Some(Landing::Page { url, status, text: read_page_start(response).await });
             };
             url = url.join(location.to_str().ok()?).ok()?;
             if !self.is_own(&url) {
@@ -290,7 +290,7 @@ impl Visitor {
     }
 }
 
-async fn beginning(mut response: Response) -> String {
+async fn read_page_start(mut response: Response) -> String {
     let mut page = Vec::new();
     while page.len() < PAGE_MAX_BYTES
         && let Ok(Some(chunk)) = response.chunk().await

@@ -12,11 +12,11 @@ use pacemaker_core::command::{Command, LogOut};
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&VIEW, view), typed(&END_SESSION, end_session), typed(&END_OTHER_SESSIONS, end_other_sessions)]
+    vec![typed_route(&VIEW, view), typed_route(&END_SESSION, end_session), typed_route(&END_OTHER_SESSIONS, end_other_sessions)]
 }
 
 /// The user and the session of a request. Tokens for programs have no access to the account of their creator.
@@ -71,15 +71,15 @@ async fn view(api: Arc<Api>, call: Call) -> ApiResult<AccountView> {
 }
 
 async fn end_session(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
-    end(&api, &call.caller, |session| session.id == call.path).await
+    end_selected_sessions(&api, &call.caller, |session| session.id == call.path).await
 }
 
 async fn end_other_sessions(api: Arc<Api>, call: Call) -> ApiResult<()> {
-    end(&api, &call.caller, |session| !session.is_current).await
+    end_selected_sessions(&api, &call.caller, |session| !session.is_current).await
 }
 
 /// Ends some of the caller's own sessions. It is not an error if there are none, so a request can be repeated.
-async fn end(api: &Api, caller: &Caller, is_selected: impl Fn(&AccountSession) -> bool) -> ApiResult<()> {
+async fn end_selected_sessions(api: &Api, caller: &Caller, is_selected: impl Fn(&AccountSession) -> bool) -> ApiResult<()> {
     // A session may have begun a moment ago, through another pacemaker.
     api.proposer.barrier().await?;
     let mut sessions = account(api, caller)?.sessions;

@@ -21,26 +21,26 @@ use super::definitions::{RetryRequest, retry};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::deployments::{self, job_started};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
 
 /// Replaces the name of an application that the caller may not see.
-const HIDDEN: &str = "another-application";
+const HIDDEN_APPLICATION_NAME: &str = "another-application";
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&DEPLOY, deployments::create),
-        typed(&LIST, list),
-        typed(&VIEW, view),
-        typed(&DELETE, remove),
-        typed(&DELETE_WITHOUT_BACKUP, remove_without_backup),
-        typed(&ROLLBACK, roll_back),
-        typed(&RESTART, restart),
-        typed(&COPY, deployments::copy),
-        typed(&REBUILD, deployments::rebuild),
-        typed(&SCALE, scale),
-        typed(&ACT_ON_VERSION, act_on_version),
+        typed_route(&DEPLOY, deployments::create),
+        typed_route(&LIST, list),
+        typed_route(&VIEW, view),
+        typed_route(&DELETE, remove),
+        typed_route(&DELETE_WITHOUT_BACKUP, remove_without_backup),
+        typed_route(&ROLLBACK, roll_back),
+        typed_route(&RESTART, restart),
+        typed_route(&COPY, deployments::copy),
+        typed_route(&REBUILD, deployments::rebuild),
+        typed_route(&SCALE, scale),
+        typed_route(&ACT_ON_VERSION, act_on_version),
     ]
 }
 
@@ -108,8 +108,8 @@ fn adapt_to_caller(state: &State, caller: &Caller, views: &mut [ApplicationView]
             let scope = origin.map(|origin| Scope::Application(origin.application));
             if scope.is_some_and(|scope| !caller.has_role(state, UserRole::Viewer, scope)) {
                 if service.of.is_some() {
-                    // `HIDDEN` is a valid name, so parsing it does not fail.
-                    service.of = ApplicationName::parse(HIDDEN).ok();
+                    // `HIDDEN_APPLICATION_NAME` is a valid name, so parsing it does not fail.
+                    service.of = ApplicationName::parse(HIDDEN_APPLICATION_NAME).ok();
                 }
                 service.server = None;
             }

@@ -165,7 +165,7 @@ impl Gate {
 
         let caller = match (identity, &parts.token) {
             (Some(identity), None) => self.identify_node(identity)?,
-            (_, Some(token)) => self.bearer(token, parts.address).await?,
+            (_, Some(token)) => self.authenticate_token(token, parts.address).await?,
             (None, None) => {
                 return Err(Failure::unauthenticated(
                     "Send `Authorization: Bearer <token>`, or present a node's certificate.",
@@ -308,7 +308,7 @@ impl Gate {
 
     /// The caller that a token identifies. The comparison uses the token's SHA-256, which an attacker cannot steer, so
     /// its duration reveals nothing about a token.
-    async fn bearer(&self, header: &HeaderValue, address: Option<IpAddr>) -> Result<Caller, Failure> {
+    async fn authenticate_token(&self, header: &HeaderValue, address: Option<IpAddr>) -> Result<Caller, Failure> {
         let accepted = if self.is_for_git() { AcceptedSchemes::BearerOrBasic } else { AcceptedSchemes::Bearer };
         let token = secret_of(header, accepted)
             .filter(|token| token.len() <= TOKEN_MAX_CHARACTERS)

@@ -1,4 +1,5 @@
-//! Sets of backups, and backups that are kept for a week: those before an import or a deletion, and uploaded files.
+//! Backup sets, and the backups that are kept for a week: uploaded files, and backups made before an import or a
+//! deletion.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use pacemaker_core::data::BackupTask;
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 
@@ -30,10 +31,10 @@ type Service = (ApplicationId, ServiceName);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&TEMPORARY, make_temporary_backup),
-        typed(&BACK_UP_SET, back_up_set),
-        typed(&RESTORE_SET, restore_set),
-        raw(&UPLOAD, post(upload)),
+        typed_route(&TEMPORARY, make_temporary_backup),
+        typed_route(&BACK_UP_SET, back_up_set),
+        typed_route(&RESTORE_SET, restore_set),
+        raw_route(&UPLOAD, post(upload)),
     ]
 }
 
@@ -92,7 +93,7 @@ async fn upload(
             matching.clone().find(|backup| source.is_some_and(|source| source.number == backup.number));
         being_restored.or_else(|| matching.max_by_key(|backup| backup.number)).map(|backup| backup.number)
     });
-    let number = number.ok_or_else(|| deleted(&service))?;
+    let number = number.ok_or_else(|| deleted_failure(&service))?;
     Ok(Json(BackupUploaded { number }))
 }
 
@@ -136,7 +137,7 @@ pub(super) async fn wait_for_order(
     let last_ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
 
     loop {
-        if let Some(ended) = api.read(last_ended).ok_or_else(|| deleted(service))?
+        if let Some(ended) = api.read(last_ended).ok_or_else(|| deleted_failure(service))?
             && ended.order >= order
         {
             return match ended.failure {
@@ -153,7 +154,7 @@ pub(super) async fn wait_for_order(
     }
 }
 
-fn deleted(service: &ServiceName) -> Failure {
+fn deleted_failure(service: &ServiceName) -> Failure {
     let reason = io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
     copy_failed(service, &reason)
 }

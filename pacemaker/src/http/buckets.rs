@@ -16,10 +16,10 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
-use crate::data::bucket::{BucketStore, SECRET, SHORT_TIMEOUT};
+use crate::data::bucket::{BucketStore, BUCKET_SEAL_NAME, SHORT_TIMEOUT};
 use crate::http::Api;
 use crate::http::backups::last_order;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::storage::s3_endpoint::parse_endpoint;
 
@@ -27,7 +27,7 @@ use crate::storage::s3_endpoint::parse_endpoint;
 const UNKNOWN_SHOWN: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&BUCKET, view), typed(&SET_BUCKET, set_bucket), typed(&UNKNOWN, list_unknown), typed(&ADOPT, adopt)]
+    vec![typed_route(&BUCKET, view), typed_route(&SET_BUCKET, set_bucket), typed_route(&UNKNOWN, list_unknown), typed_route(&ADOPT, adopt)]
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
@@ -74,7 +74,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
 pub(super) fn is_current(api: &Api, request: BucketRequest) -> bool {
     let sealer = &api.context.sealer;
     let access_of = |bucket: Bucket| {
-        let secret = Digest::of(sealer.open(SECRET, &bucket.secret.0).ok()?.as_bytes());
+        let secret = Digest::of(sealer.open(BUCKET_SEAL_NAME, &bucket.secret.0).ok()?.as_bytes());
         Some((bucket.url, bucket.endpoint, bucket.region, bucket.access_key, secret))
     };
 
@@ -86,7 +86,7 @@ pub(super) fn is_current(api: &Api, request: BucketRequest) -> bool {
 fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket, &'static str> {
     bucket.check()?;
     Ok(Bucket {
-        secret: sealer.seal(SECRET, bucket.secret.reveal()),
+        secret: sealer.seal(BUCKET_SEAL_NAME, bucket.secret.reveal()),
         url: bucket.url,
         endpoint: bucket.endpoint.as_deref().map(parse_endpoint).transpose()?,
         region: bucket.region,

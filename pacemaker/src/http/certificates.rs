@@ -12,7 +12,7 @@ use node::tls::{PeerIdentity, Subject, wall_clock};
 use parking_lot::Mutex;
 
 use crate::auth::authority::{Authority, AuthorityError};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 use crate::http::{Api, visitor};
@@ -43,7 +43,7 @@ impl Certificates {
 }
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&RENEW, renew), typed(&PACEMAKERS, list_pacemakers)]
+    vec![typed_route(&RENEW, renew), typed_route(&PACEMAKERS, list_pacemakers)]
 }
 
 async fn renew(api: Arc<Api>, call: Call<(), NoQuery, CertificateRequest>) -> ApiResult<CertificateAnswer> {

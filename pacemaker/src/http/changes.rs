@@ -5,12 +5,12 @@ use std::sync::Arc;
 use common::api::changes::{ChangeFilter, ChangeView, LIST};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
 use crate::http::extract::list_length;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list)]
+    vec![typed_route(&LIST, list)]
 }
 
 async fn list(api: Arc<Api>, call: Call<(), ChangeFilter>) -> ApiResult<Vec<ChangeView>> {

@@ -6,11 +6,11 @@ use common::api::nodes::CLOCK;
 use common::api::{ClockAnswer, ClockRequest, NoQuery};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&CLOCK, current_time)]
+    vec![typed_route(&CLOCK, current_time)]
 }
 
 async fn current_time(api: Arc<Api>, call: Call<(), NoQuery, ClockRequest>) -> ApiResult<ClockAnswer> {

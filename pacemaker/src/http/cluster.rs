@@ -15,21 +15,21 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_raft::ProposeError;
 
 use crate::consensus::membership::RemoveError;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, openapi, peer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&READY, get(ready)),
-        raw(&DOCUMENT, get(openapi::document)),
-        raw(&PEER, get(peer::connect)),
-        typed(&VIEW, view),
-        typed(&PROTOCOL, protocol),
-        typed(&STATUS, status),
-        typed(&REMOVE_MEMBER, remove_member),
-        typed(&SET_HOSTNAME, set_hostname),
-        typed(&FORGET_HOSTNAME, forget_hostname),
+        raw_route(&READY, get(ready)),
+        raw_route(&DOCUMENT, get(openapi::document)),
+        raw_route(&PEER, get(peer::connect)),
+        typed_route(&VIEW, view),
+        typed_route(&PROTOCOL, protocol),
+        typed_route(&STATUS, status),
+        typed_route(&REMOVE_MEMBER, remove_member),
+        typed_route(&SET_HOSTNAME, set_hostname),
+        typed_route(&FORGET_HOSTNAME, forget_hostname),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Backups of the cluster itself: downloads, and those in the bucket.
+//! Backups of the cluster itself, as downloads or in the bucket.
 
 use std::io;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use crate::auth::random::random_key;
 use crate::data::backups::cluster::{AuthorityKey, BackupWriter, lock};
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&DOWNLOAD, get(download)),
-        typed(&LIST, list),
-        typed(&CREATE, request_backup),
-        typed(&END_SCHEDULE, end_schedule),
-        typed(&ACCEPT_RISK, accept_risk),
+        raw_route(&DOWNLOAD, get(download)),
+        typed_route(&LIST, list),
+        typed_route(&CREATE, request_backup),
+        typed_route(&END_SCHEDULE, end_schedule),
+        typed_route(&ACCEPT_RISK, accept_risk),
     ]
 }
 

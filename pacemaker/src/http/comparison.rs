@@ -30,16 +30,16 @@ tokio::task_local! {
     /// The applications that the request has changed, as they were before.
     static BASELINES: RefCell<Vec<Baseline>>;
     /// The state of a dry run.
-    static COPY: RefCell<State>;
+    static DRY_RUN_STATE: RefCell<State>;
     /// The story of the job that a dry run would begin.
-    static STORY: RefCell<JobStory>;
+    static DRY_RUN_STORY: RefCell<JobStory>;
     /// Set if the real request follows the dry run.
     static TRY_OUT: ();
 }
 
 /// True within a dry run.
 pub(super) fn is_dry_run() -> bool {
-    COPY.try_with(|_| ()).is_ok()
+    DRY_RUN_STATE.try_with(|_| ()).is_ok()
 }
 
 /// True within [`try_out`], which must refuse whatever the real request would refuse.
@@ -50,12 +50,12 @@ pub(super) fn is_try_out() -> bool {
 impl Api {
     /// Reads the state as it is applied here, or the copy of a dry run.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        if is_dry_run() { COPY.with(|state| read(&state.borrow())) } else { self.replica.read(read) }
+        if is_dry_run() { DRY_RUN_STATE.with(|state| read(&state.borrow())) } else { self.replica.read(read) }
     }
 
     /// Changes the copy of a dry run. None in a real request.
     pub(super) fn change_copy<T>(change: impl FnOnce(&mut State) -> T) -> Option<T> {
-        COPY.try_with(|state| change(&mut state.borrow_mut())).ok()
+        DRY_RUN_STATE.try_with(|state| change(&mut state.borrow_mut())).ok()
     }
 
     /// Proposes a command, and turns refusals and errors into failures. A dry run applies it to its copy instead.
@@ -83,7 +83,7 @@ impl Api {
         confirms: Option<&Digest>,
     ) -> ApiResult<Outcome> {
         if is_dry_run() {
-            STORY.with(|stored_story| stored_story.replace(story));
+            DRY_RUN_STORY.with(|stored_story| stored_story.replace(story));
         } else {
             let rehearsal = self.rehearse(&commands).await?;
             if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
@@ -136,8 +136,8 @@ pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, reque
     api.catch_up().await;
 
     let copy = RefCell::new(api.replica.copy().state);
-    let handled = async { (compare(&api, request, next).await, STORY.with(RefCell::take)) };
-    let ((response, comparison), story) = COPY.scope(copy, STORY.scope(RefCell::default(), handled)).await;
+    let handled = async { (compare(&api, request, next).await, DRY_RUN_STORY.with(RefCell::take)) };
+    let ((response, comparison), story) = DRY_RUN_STATE.scope(copy, DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
     let Some(comparison) = comparison else {
         return response;
     };
@@ -155,7 +155,7 @@ pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, reque
 #[derive(Clone)]
 struct Compared(Vec<Difference>);
 
-/// What a real request would need and do.
+/// The result of running a request on a copy of the state.
 pub(super) struct TryOut {
     /// The points to return to that the request needs.
     pub(super) points: BTreeMap<ApplicationId, NeededPoint>,
@@ -169,8 +169,8 @@ pub(super) async fn try_out(api: &Api, request: Request, next: Next) -> Result<T
     let before = api.replica.copy().state;
     let copy = before.clone();
 
-    let handled = TRY_OUT.scope((), async { (next.run(request).await, COPY.with(RefCell::take)) });
-    let (mut response, after) = COPY.scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled)).await;
+    let handled = TRY_OUT.scope((), async { (next.run(request).await, DRY_RUN_STATE.with(RefCell::take)) });
+    let (mut response, after) = DRY_RUN_STATE.scope(RefCell::new(copy), DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
 
     match response.extensions_mut().remove() {
         Some(Compared(comparison)) => Ok(TryOut { points: before.points_before(&after), after, comparison }),

@@ -19,7 +19,7 @@ pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
 }
 
 /// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.
-const REFUSAL: &str =
+const REFUSAL_SCRIPT: &str =
     "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
 
 /// Makes processes with shared directories or kept paths fail to start, if the heart that sent the request is too old.
@@ -30,12 +30,12 @@ pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &Head
 
     for instance in &mut assignment.instances {
         if instance.keep.is_some() || !instance.shared_directories.is_empty() {
-            instance.startup = vec![ShellScript::single(REFUSAL)];
+            instance.startup = vec![ShellScript::single(REFUSAL_SCRIPT)];
         }
     }
     for build in &mut assignment.builds {
         if build.keep.is_some() || !build.shared_directories.is_empty() {
-            build.scripts = vec![ShellScript::single(REFUSAL)];
+            build.scripts = vec![ShellScript::single(REFUSAL_SCRIPT)];
         }
     }
 }

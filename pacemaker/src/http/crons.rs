@@ -19,22 +19,22 @@ use pacemaker_core::command::{AddCron, Command, Outcome, RemoveCron, ResumeCron,
 use super::users::invalid;
 use crate::consensus::peer_requests::{ANSWER_TIMEOUT, cron_log_path};
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, list_length};
 use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        typed(&ADD, add),
-        typed(&REMOVE, remove),
-        typed(&SUSPEND, suspend),
-        typed(&RESUME, resume),
-        typed(&RUNS, runs),
-        typed(&START, start),
-        typed(&RUN, view),
-        raw(&RUN_LOG, get(log)),
+        typed_route(&LIST, list),
+        typed_route(&ADD, add),
+        typed_route(&REMOVE, remove),
+        typed_route(&SUSPEND, suspend),
+        typed_route(&RESUME, resume),
+        typed_route(&RUNS, runs),
+        typed_route(&START, start),
+        typed_route(&RUN, view),
+        raw_route(&RUN_LOG, get(log)),
     ]
 }
 

@@ -29,21 +29,21 @@ use pacemaker_core::records::users::Scope;
 use super::authentication::Caller;
 use super::compatibility::is_from_older_pm;
 use super::deployments::{cron_key, job_started, may_deploy};
-use super::endpoint::{Call, Route, typed};
+use super::endpoint::{Call, Route, typed_route};
 use super::error::{ApiResult, Failure};
 use super::extract::IdempotencyKey;
 use super::{Api, images, keep};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&SET, set),
-        typed(&VALUES, values),
-        typed(&ROLL_BACK_CODE, roll_back_code),
-        typed(&STOP, stop),
-        typed(&START, start),
-        typed(&PUBLISH, publish),
-        typed(&UNDELETE, undelete),
-        typed(&SET_PREVIEWS, set_previews),
+        typed_route(&SET, set),
+        typed_route(&VALUES, values),
+        typed_route(&ROLL_BACK_CODE, roll_back_code),
+        typed_route(&STOP, stop),
+        typed_route(&START, start),
+        typed_route(&PUBLISH, publish),
+        typed_route(&UNDELETE, undelete),
+        typed_route(&SET_PREVIEWS, set_previews),
     ]
 }
 
@@ -181,7 +181,7 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
 }
 
 /// The command that runs the code of a release with the current settings.
-fn reuse(state: &State, id: ApplicationId, release: &Version) -> ApiResult<Define> {
+fn define_from_release(state: &State, id: ApplicationId, release: &Version) -> ApiResult<Define> {
     let (application, workspace) = find(state, id)?;
     let mut wanted = state.definition_of(application);
     wanted.code = Some(release.code());
@@ -202,7 +202,7 @@ async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRo
                 "There is no such release, or none with other code: `pm release list` shows them.",
             ));
         };
-        reuse(state, call.path, release)
+        define_from_release(state, call.path, release)
     };
 
     job_started(&define(&api, call.key, derive).await?, Vec::new())
@@ -241,7 +241,7 @@ pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Opt
 
         let is_first = application.current.is_none() && release.spec.has_current_plan();
         let observation = if is_first { observation(state, headers) } else { None };
-        Some(reuse(state, id, release).map(|define| Define { observation, ..define }))
+        Some(define_from_release(state, id, release).map(|define| Define { observation, ..define }))
     });
     let Some(define) = define.transpose()? else {
         return Ok(None);

@@ -38,7 +38,7 @@ use crate::http::{Api, definitions, images, packages};
 
 /// The most attempts to derive and propose a deployment. Concurrent changes, such as the autoscaler's, can make a
 /// derived deployment stale.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 /// Deploys an uploaded source.
 pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>) -> ApiResult<JobStarted> {
@@ -97,7 +97,7 @@ pub(crate) async fn rebuild(
     deploy(&api, &call.caller, call.key, submission).await
 }
 
-/// What was deployed as the application's current release.
+/// The source of the application's current release.
 fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedSource> {
     api.read(|state| state.deployed(application)).ok_or_else(|| {
         let detail = "The application has no current release to deploy: promote a release, or deploy a new one first.";
@@ -137,7 +137,7 @@ async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission:
         story.plan.splice(..0, plan.clone());
 
         match api.propose_job(with_keys(commands, &key), story, confirms.as_ref()).await {
-            Err(failure) if failure.is_stale() && attempts < ATTEMPTS => attempts += 1,
+            Err(failure) if failure.is_stale() && attempts < ATTEMPTS_MAX => attempts += 1,
             outcome => return job_started(&outcome?, notices),
         }
 

@@ -9,13 +9,13 @@ use http::StatusCode;
 use pacemaker_core::command::{Command, SetDnsZone};
 use pacemaker_core::records::certificates::DnsZone;
 
-use crate::duties::certificates::dns::{SECRET, Zone};
+use crate::duties::certificates::dns::{DNS_SEAL_NAME, Zone};
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&SET, set), typed(&REMOVE, remove)]
+    vec![typed_route(&LIST, list), typed_route(&SET, set), typed_route(&REMOVE, remove)]
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
@@ -39,7 +39,7 @@ async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) ->
 
     let zone = DnsZone {
         provider: call.body.provider,
-        secret: sealer.seal(SECRET, call.body.secret.reveal().trim()),
+        secret: sealer.seal(DNS_SEAL_NAME, call.body.secret.reveal().trim()),
         endpoint: call.body.endpoint,
     };
     let check = async { Zone::open(name.as_str(), &zone, sealer)?.probe().await };

@@ -17,11 +17,11 @@ use super::Api;
 use super::authentication::Caller;
 use super::definitions::{check_scrub, invalid, propose, to_response};
 use super::deployments::may_deploy;
-use super::endpoint::{Call, Route, typed};
+use super::endpoint::{Call, Route, typed_route};
 use super::error::ApiResult;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&EXPORT, export), typed(&APPLY, apply)]
+    vec![typed_route(&EXPORT, export), typed_route(&APPLY, apply)]
 }
 
 /// The applications for which the caller is a developer, without managed servers.

@@ -10,14 +10,14 @@ use pacemaker_core::records::certificates::Authority;
 
 use crate::duties::certificates::lookup::{Resolution, resolve};
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// The port that browsers and authorities use.
 const HTTP_PORT: u16 = 80;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&ADD, add), typed(&REMOVE, remove), typed(&CHECK, check)]
+    vec![typed_route(&LIST, list), typed_route(&ADD, add), typed_route(&REMOVE, remove), typed_route(&CHECK, check)]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainView>> {

@@ -1,7 +1,8 @@
 //! Connects the endpoints that [`common::api`] declares with their handlers.
 //!
-//! A [`typed`] handler gets its input parsed and checked, and returns its output, in the declared types. A handler with
-//! other types does not compile. A [`raw`] handler speaks HTTP itself: it streams, waits or upgrades.
+//! A [`typed_route`] handler gets its input parsed and checked, and returns its output, in the declared types.
+//! A handler with other types does not compile. A [`raw_route`] handler speaks HTTP itself: it streams, waits or
+//! upgrades.
 
 use std::sync::Arc;
 
@@ -226,7 +227,7 @@ impl<T: Serialize> IntoBody for api::Json<T> {
 }
 
 /// Creates a route whose handler has the declared types.
-pub(crate) fn typed<P, Q, B, A, H, F>(endpoint: &'static Endpoint<P, Q, B, A>, handler: H) -> Route
+pub(crate) fn typed_route<P, Q, B, A, H, F>(endpoint: &'static Endpoint<P, Q, B, A>, handler: H) -> Route
 where
     P: DeserializeOwned + Send + 'static,
     Q: DeserializeOwned + JsonSchema + Send + 'static,
@@ -242,7 +243,7 @@ where
             handler(api, call).await.map(A::write)
         })
     });
-    raw(endpoint, serve(endpoint.method, endpoint.status, erased_handler))
+    raw_route(endpoint, serve(endpoint.method, endpoint.status, erased_handler))
 }
 
 /// A typed handler without its types, so that axum's code is compiled once, and not for each endpoint.
@@ -291,7 +292,7 @@ where
 }
 
 /// Creates a route whose handler reads the request and writes the answer itself.
-pub(crate) fn raw<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
+pub(crate) fn raw_route<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
     endpoint: &'static Endpoint<P, Q, B, A>,
     handler: MethodRouter<Arc<Api>>,
 ) -> Route {

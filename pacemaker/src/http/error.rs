@@ -79,7 +79,7 @@ impl Failure {
         self
     }
 
-    /// What the request names does not exist.
+    /// The requested resource does not exist.
     pub(crate) fn not_found(code: &str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, code, "Not found.", detail)
     }

@@ -146,7 +146,7 @@ pub(crate) fn list_length(requested: Option<u64>) -> usize {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdempotencyKey {
     client_key: Option<String>,
-    by: Option<Author>,
+    author: Option<Author>,
     /// Separates the caller's keys from the keys of other callers.
     token: Option<TokenId>,
 }
@@ -175,11 +175,11 @@ impl IdempotencyKey {
     pub(crate) fn attach_to(self, command: Command) -> Command {
         let key = self.scoped().or_else(|| {
             // A command can only carry its author together with a key.
-            self.by.as_ref()?;
+            self.author.as_ref()?;
             random_key()
         });
         match key {
-            Some(key) => command.with_key(key).with_author(self.by),
+            Some(key) => command.with_key(key).with_author(self.author),
             None => command,
         }
     }
@@ -189,15 +189,15 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
-        let by = parts.extensions.get::<Caller>().and_then(Caller::author);
+        let author = parts.extensions.get::<Caller>().and_then(Caller::author);
         let token = parts.extensions.get::<Caller>().and_then(Caller::token);
         let Some(value) = parts.headers.get(IDEMPOTENCY_KEY) else {
-            return Ok(Self { client_key: None, by, token });
+            return Ok(Self { client_key: None, author, token });
         };
 
         match value.to_str() {
             Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => {
-                Ok(Self { client_key: Some(key.to_owned()), by, token })
+                Ok(Self { client_key: Some(key.to_owned()), author, token })
             }
             _ => Err(Failure::bad_request(
                 "idempotency_key_invalid",

@@ -15,7 +15,7 @@ use crate::http::Api;
 
 /// How long a read waits for a leader: longer than an election, but not longer than people are willing to wait. In an
 /// outage, the last known state is better than nothing.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes the answers of one endpoint up to date.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(super) async fn middleware(State(barrier): State<ReadBarrier>, request: Requ
         return next.run(request).await;
     }
 
-    let confirmed = tokio::time::timeout(TIMEOUT, barrier.api.proposer.barrier()).await;
+    let confirmed = tokio::time::timeout(LEADER_TIMEOUT, barrier.api.proposer.barrier()).await;
     let mut response = next.run(request).await;
     if !matches!(confirmed, Ok(Ok(()))) {
         let value = HeaderValue::from_static("no leader confirmed that this is the newest state");

@@ -23,7 +23,7 @@ use http::{HeaderMap, StatusCode};
 use crate::http::Api;
 use crate::http::authentication::{AcceptedSchemes, Caller, secret_of};
 use crate::http::deployments::may_deploy;
-use crate::http::endpoint::{Route, raw};
+use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
 use crate::nodes::task::{DelegatedTask, RunningTask, TaskEvent};
@@ -34,7 +34,7 @@ const GREETING: &[u8] = b"001f# service=git-receive-pack\n0000";
 const ERRORS_MAX_BYTES: usize = 16 * 1024;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&REFERENCES, get(references)), raw(&RECEIVE, post(receive))]
+    vec![raw_route(&REFERENCES, get(references)), raw_route(&RECEIVE, post(receive))]
 }
 
 async fn references(
@@ -53,7 +53,7 @@ async fn references(
             ));
         }
 
-        let mut task = task(&api, &caller, PushTarget { workspace, name }, &headers)?;
+        let mut task = prepare_push_task(&api, &caller, PushTarget { workspace, name }, &headers)?;
         task.arguments.push("--advertise".to_owned());
 
         let mut running_task = api.one_offs.run_task(task, stream::empty()).await?;
@@ -73,7 +73,7 @@ async fn receive(
 ) -> Response {
     let handler = async {
         let (parts, body) = request.into_parts();
-        let task = task(&api, &caller, PushTarget { workspace, name }, &parts.headers)?;
+        let task = prepare_push_task(&api, &caller, PushTarget { workspace, name }, &parts.headers)?;
 
         // If the body breaks off, the pack is incomplete, which git notices.
         let chunks = body
@@ -96,7 +96,7 @@ struct PushTarget {
     name: String,
 }
 
-fn task(
+fn prepare_push_task(
     api: &Api,
     caller: &Caller,
     PushTarget { workspace, name }: PushTarget,

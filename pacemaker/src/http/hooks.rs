@@ -26,7 +26,7 @@ use crate::http::extract::{Path, Raw};
 /// The largest webhook that is accepted; GitHub never sends more.
 pub(super) const HOOK_MAX_BYTES: usize = 25 * 1024 * 1024;
 /// The field that contains the payload in a form, which is what GitHub sends by default.
-const PAYLOAD: &str = "payload";
+const PAYLOAD_FIELD: &str = "payload";
 
 /// [`HOOK`](common::api::repositories::HOOK).
 pub(super) async fn receive(
@@ -48,7 +48,7 @@ pub(super) async fn receive(
         .is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
     if !is_signed {
         api.attempts.take()?;
-        return Err(unsigned());
+        return Err(unsigned_failure());
     }
 
     let is_form = header(CONTENT_TYPE.as_str()).is_some_and(|content_type| content_type.contains("form"));
@@ -100,11 +100,11 @@ async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
         api.attempts.take()?;
         api.catch_up().await;
     }
-    lookup().map_err(|_| unsigned())
+    lookup().map_err(|_| unsigned_failure())
 }
 
 /// The answer to callers who do not know the secret, whether there is a repository or not.
-fn unsigned() -> Failure {
+fn unsigned_failure() -> Failure {
     Failure::denied(
         "signature_wrong",
         "The webhook is not signed with the repository's secret.",
@@ -143,7 +143,7 @@ fn payload(body: &[u8], is_form: bool) -> Option<Value> {
     // A form is encoded like the query of a URL.
     let mut url = reqwest::Url::parse("form:/").ok()?;
     url.set_query(Some(std::str::from_utf8(body).ok()?));
-    let (_, text) = url.query_pairs().find(|(name, _)| name == PAYLOAD)?;
+    let (_, text) = url.query_pairs().find(|(name, _)| name == PAYLOAD_FIELD)?;
     serde_json::from_str(&text).ok()
 }
 

@@ -21,7 +21,7 @@ use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, Ow
 use crate::duties::certificates::{for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key};
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Query;
 use crate::http::watch::watch;
@@ -31,11 +31,11 @@ const HTTP_PORT: u16 = 80;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&FOR_ROUTERS, get(list_for_routers)),
-        typed(&LIST, list),
-        typed(&ADD, add),
-        typed(&REMOVE, remove),
-        typed(&SET_AUTHORITY, set_authority),
+        raw_route(&FOR_ROUTERS, get(list_for_routers)),
+        typed_route(&LIST, list),
+        typed_route(&ADD, add),
+        typed_route(&REMOVE, remove),
+        typed_route(&SET_AUTHORITY, set_authority),
     ]
 }
 

@@ -14,7 +14,7 @@ use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use crate::http::Api;
 use crate::http::backups::{copy_failed, wait_for_order};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::services::{propose_order, record_access};
 use crate::services::{SideDatabase, Transfer};
@@ -23,7 +23,7 @@ use crate::services::{SideDatabase, Transfer};
 type ImportPath = (ApplicationId, ServiceName, u64);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&BEGIN, start), typed(&FINISH, finish), typed(&ABANDON, abandon)]
+    vec![typed_route(&BEGIN, start), typed_route(&FINISH, finish), typed_route(&ABANDON, abandon)]
 }
 
 async fn start(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ImportStarted> {

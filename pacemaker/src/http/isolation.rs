@@ -8,11 +8,11 @@ use pacemaker_core::State;
 use pacemaker_core::command::{ChangeIsolation, Command};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&VIEW, view), typed(&CHANGE, change)]
+    vec![typed_route(&VIEW, view), typed_route(&CHANGE, change)]
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<IsolationView> {

@@ -20,10 +20,10 @@ use pacemaker_core::command::{AbortJob, Command, SetFindings};
 use pacemaker_core::records::users::Scope;
 use tokio::time::Instant;
 
-use crate::consensus::peer_requests::{FORWARDED, LOG_LENGTH};
+use crate::consensus::peer_requests::{FORWARDED_HEADER, LOG_LENGTH};
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, Raw, list_length};
 use crate::http::replicas::{CopyQuery, PutQuery};
@@ -37,12 +37,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        raw(&VIEW, get(view)),
-        typed(&ABORT, abort),
-        typed(&SET_FINDINGS, set_findings),
-        raw(&LOG, get(read_log)),
-        raw(&APPEND_LOG, post(append_log)),
+        typed_route(&LIST, list),
+        raw_route(&VIEW, get(view)),
+        typed_route(&ABORT, abort),
+        typed_route(&SET_FINDINGS, set_findings),
+        raw_route(&LOG, get(read_log)),
+        raw_route(&APPEND_LOG, post(append_log)),
     ]
 }
 
@@ -74,12 +74,12 @@ async fn view(
     sync_if_unknown(&api, job).await?;
     watch(&api, &query, |api, after| {
         api.read(|state| {
-            let generation = state.job_generation(job).ok_or_else(|| missing(job))?;
+            let generation = state.job_generation(job).ok_or_else(|| job_not_found(job))?;
             if generation <= after {
                 return Ok(None);
             }
 
-            let mut view = state.job_view(job, api.routers).ok_or_else(|| missing(job))?;
+            let mut view = state.job_view(job, api.routers).ok_or_else(|| job_not_found(job))?;
             let version = state
                 .applications()
                 .get(&view.job.application)
@@ -178,7 +178,7 @@ async fn append_log(
                 Err(Refusal::Later) => {}
             },
             // A piece that was already forwarded is not forwarded again.
-            _ if headers.contains_key(FORWARDED) => {}
+            _ if headers.contains_key(FORWARDED_HEADER) => {}
             Some(leader) => {
                 if let Some(peer) = group.other(leader)
                     && let Some(outcome) = api.job_logs.forward(&peer, job, query.offset, chunk.clone()).await
@@ -190,7 +190,7 @@ async fn append_log(
             None => {}
         }
 
-        if headers.contains_key(FORWARDED) || Instant::now() + RETRY_DELAY >= deadline {
+        if headers.contains_key(FORWARDED_HEADER) || Instant::now() + RETRY_DELAY >= deadline {
             return Err(Failure::unavailable(
                 "log_not_taken",
                 "No leader with a majority accepted this piece of the log; send it again.",
@@ -317,7 +317,7 @@ async fn sync_if_unknown(api: &Api, job: JobId) -> ApiResult<()> {
 }
 
 fn is_final(api: &Api, job: JobId) -> ApiResult<bool> {
-    api.read(|state| state.job(job).map(|job| job.state.is_final())).ok_or_else(|| missing(job))
+    api.read(|state| state.job(job).map(|job| job.state.is_final())).ok_or_else(|| job_not_found(job))
 }
 
 fn log_response(chunk: Chunk, is_end: bool) -> Response {
@@ -331,7 +331,7 @@ fn log_response(chunk: Chunk, is_end: bool) -> Response {
     response
 }
 
-fn missing(job: JobId) -> Failure {
+fn job_not_found(job: JobId) -> Failure {
     Failure::not_found(
         "job_not_found",
         format!("There is no job {job}, or it was too old to keep; `pm job list` lists all jobs."),

@@ -10,13 +10,13 @@ use pacemaker_core::command::{Command, JoinNode, Outcome};
 use crate::config::token_hash;
 use crate::http::Api;
 use crate::http::certificates::{SignedCertificate, authority, pacemakers, sign};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::protocol::check_pacemaker;
 use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&JOIN, join)]
+    vec![typed_route(&JOIN, join)]
 }
 
 /// The token is checked when the command is applied, so that it works only once, however many pacemakers are asked. An

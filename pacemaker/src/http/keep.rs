@@ -24,7 +24,7 @@ use pacemaker_core::records::applications::Application;
 use crate::http::Api;
 use crate::http::compatibility::protocol_of;
 use crate::http::deployments::job_started;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// Enough for a heart to list some hundred thousand files, and shorter than clients wait.
@@ -34,7 +34,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
 const NAMED_MAX: usize = 5;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&CHANGE, change)]
+    vec![typed_route(&CHANGE, change)]
 }
 
 async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) -> ApiResult<KeepChanged> {

@@ -13,7 +13,7 @@ use pacemaker_core::records::users::Scope;
 use reqwest::Url;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// The name under which the URL of a drain is sealed.
@@ -22,7 +22,7 @@ pub(super) const SEALED_URL: &str = "PM_LOG_DRAIN";
 const URL_MAX_BYTES: usize = 2_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&ADD, add), typed(&REMOVE, remove)]
+    vec![typed_route(&LIST, list), typed_route(&ADD, add), typed_route(&REMOVE, remove)]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrainView>> {

@@ -15,7 +15,7 @@ use http::header::CONTENT_TYPE;
 use logs::Pattern;
 
 use crate::http::Api;
-use crate::http::endpoint::{Route, raw};
+use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Json, Path, Query};
 
@@ -23,7 +23,7 @@ use crate::http::extract::{Json, Path, Query};
 const CHUNK_ENTRIES: usize = 256;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&SEARCH, get(search))]
+    vec![raw_route(&SEARCH, get(search))]
 }
 
 async fn search(

@@ -11,12 +11,12 @@ use pacemaker_core::node_reports::NodeReports;
 
 use crate::http::Api;
 use crate::http::deployments::job_started;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&PLAN, plan), typed(&START, start), typed(&REBALANCE, rebalance), typed(&LOSS, loss)]
+    vec![typed_route(&PLAN, plan), typed_route(&START, start), typed_route(&REBALANCE, rebalance), typed_route(&LOSS, loss)]
 }
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {

@@ -15,18 +15,18 @@ use common::protocol::Feature;
 use pacemaker_core::command::{ChangeNetwork, Command, ReportTunnel, SetPublicAddresses};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::ApiResult;
 use crate::http::extract::Query;
 use crate::http::watch::watch;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&VIEW, view),
-        typed(&CHANGE, change),
-        typed(&SET_ADDRESSES, set_addresses),
-        raw(&MESH, get(mesh)),
-        typed(&REPORT_TUNNEL, report_tunnel),
+        typed_route(&VIEW, view),
+        typed_route(&CHANGE, change),
+        typed_route(&SET_ADDRESSES, set_addresses),
+        raw_route(&MESH, get(mesh)),
+        typed_route(&REPORT_TUNNEL, report_tunnel),
     ]
 }
 

@@ -21,7 +21,7 @@ use http::{HeaderMap, HeaderName, StatusCode};
 use pacemaker_core::command::{Command, DescribeNode, Outcome, RegisterNode};
 
 use crate::http::authentication::{Caller, removed};
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
 use crate::http::protocol::{check_pacemaker, protocol_of};
@@ -35,11 +35,11 @@ const HEART_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 5);
 pub(crate) fn endpoints() -> Vec<Route> {
     let mut routes = administration::endpoints();
     routes.extend([
-        typed(&LIST, list),
-        typed(&REGISTER, register),
-        typed(&API_PROXY_KEY, visitor::proxy_key),
-        raw(&ASSIGNMENT, get(assignment)),
-        raw(&instances::LOG, get(instance_log)),
+        typed_route(&LIST, list),
+        typed_route(&REGISTER, register),
+        typed_route(&API_PROXY_KEY, visitor::proxy_key),
+        raw_route(&ASSIGNMENT, get(assignment)),
+        raw_route(&instances::LOG, get(instance_log)),
     ]);
     routes
 }

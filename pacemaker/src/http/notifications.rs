@@ -15,10 +15,10 @@ use pacemaker_core::command::{AddChannel, Command, RecordDelivery, RemoveChannel
 use pacemaker_core::records::notifications::{Channel, Delivery, Heartbeat, MailServer, Subscription};
 use pacemaker_core::records::users::Scope;
 
-use crate::duties::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
+use crate::duties::notifications::{CHANNEL_SEAL_NAME, MAIL_PASSWORD, check_mail_server, receiver_of};
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// The timeout for a test message: shorter than the timeout of the API request that sends it.
@@ -26,13 +26,13 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        typed(&ADD, add),
-        typed(&REMOVE, remove),
-        typed(&TEST, test),
-        typed(&HEARTBEAT, heartbeat),
-        typed(&SET_HEARTBEAT, set_heartbeat),
-        typed(&SET_MAIL_SERVER, set_mail_server),
+        typed_route(&LIST, list),
+        typed_route(&ADD, add),
+        typed_route(&REMOVE, remove),
+        typed_route(&TEST, test),
+        typed_route(&HEARTBEAT, heartbeat),
+        typed_route(&SET_HEARTBEAT, set_heartbeat),
+        typed_route(&SET_MAIL_SERVER, set_mail_server),
     ]
 }
 
@@ -72,7 +72,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
     let caller = &call.caller;
     let mut subscription = Subscription {
         kind,
-        address: api.context.sealer.seal(ADDRESS, address),
+        address: api.context.sealer.seal(CHANNEL_SEAL_NAME, address),
         receiver: receiver_of(kind, address).map_err(invalid)?,
         scope: Scope::Cluster,
         user: None,
@@ -154,7 +154,7 @@ async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
     api.sender()
         .send(&channel.subscription, &delivery, TEST_TIMEOUT)
         .await
-        .map_err(|reason| undelivered(&channel.subscription.receiver, &reason))?;
+        .map_err(|reason| delivery_failure(&channel.subscription.receiver, &reason))?;
 
     // The channel works again, so its recorded failure is cleared.
     if channel.failure.is_some() {
@@ -190,14 +190,14 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
     if let Some(url) = call.body.url.as_ref().map(|url| url.reveal().trim()) {
         let receiver =
             receiver_of(ChannelKind::Webhook, url).map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
-        let candidate = Heartbeat { address: api.context.sealer.seal(ADDRESS, url), receiver };
-        api.sender().send_heartbeat(&candidate).await.map_err(|reason| undelivered(&candidate.receiver, &reason))?;
+        let candidate = Heartbeat { address: api.context.sealer.seal(CHANNEL_SEAL_NAME, url), receiver };
+        api.sender().send_heartbeat(&candidate).await.map_err(|reason| delivery_failure(&candidate.receiver, &reason))?;
         heartbeat = Some(candidate);
     }
 
     api.propose(call.key.attach_to(Command::SetHeartbeat(SetHeartbeat(heartbeat)))).await.map(drop)
 }
 
-fn undelivered(receiver: &str, reason: &str) -> Failure {
+fn delivery_failure(receiver: &str, reason: &str) -> Failure {
     Failure::bad_gateway("channel_unusable", "The message was not delivered.", format!("{receiver}: {reason}."))
 }

@@ -11,14 +11,14 @@ use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
 use pacemaker_core::records::services::Offer;
 
-use crate::auth::sealing::OFFER;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::auth::sealing::OFFER_SEAL_NAME;
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, workspaces};
 use crate::services;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&PUT, put), typed(&REMOVE, remove), typed(&CHECK, check)]
+    vec![typed_route(&LIST, list), typed_route(&PUT, put), typed_route(&REMOVE, remove), typed_route(&CHECK, check)]
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
@@ -58,7 +58,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         hostname,
         port,
         username,
-        password: api.context.sealer.seal(OFFER, password.reveal()),
+        password: api.context.sealer.seal(OFFER_SEAL_NAME, password.reveal()),
         storage,
         connections,
         workspaces,

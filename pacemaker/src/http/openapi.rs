@@ -23,7 +23,7 @@ use crate::http::table::endpoints;
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(build);
 
-/// What applies to all operations, in CommonMark.
+/// The description that applies to all operations, in CommonMark.
 const DESCRIPTION: &str = include_str!("openapi/description.md");
 
 /// [`DOCUMENT`](common::api::cluster::DOCUMENT).
@@ -40,7 +40,7 @@ fn build() -> Value {
 
     let mut paths = Map::new();
     for Route { declared: endpoint, .. } in endpoints() {
-        let operation = operation(&endpoint, &mut generator);
+        let operation = describe_operation(&endpoint, &mut generator);
         let methods = paths.entry(endpoint.path).or_insert_with(|| Value::Object(Map::new()));
         if let Value::Object(methods) = methods {
             methods.insert(endpoint.method.to_ascii_lowercase(), operation);
@@ -75,10 +75,10 @@ fn build() -> Value {
     })
 }
 
-fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
+fn describe_operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
     for spec in &endpoint.responses {
-        responses.insert(spec.status.to_string(), response(endpoint, spec, generator));
+        responses.insert(spec.status.to_string(), describe_response(endpoint, spec, generator));
     }
     let error =
         if endpoint.method == "HEAD" { "#/components/responses/Refusal" } else { "#/components/responses/Problem" };
@@ -100,7 +100,7 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
         let schema = generator.subschema_for::<DryRun>();
         operation["x-dry-run"] = json!({ "path": dry_run_path(endpoint.path), "schema": schema });
     }
-    if let Some(content) = content(endpoint.body, generator) {
+    if let Some(content) = describe_content(endpoint.body, generator) {
         operation["requestBody"] = json!({ "required": true, "content": content });
     }
     operation
@@ -142,7 +142,7 @@ fn describe_access(access: Access) -> &'static str {
     }
 }
 
-fn response(endpoint: &EndpointDeclaration, spec: &ResponseSpec, generator: &mut SchemaGenerator) -> Value {
+fn describe_response(endpoint: &EndpointDeclaration, spec: &ResponseSpec, generator: &mut SchemaGenerator) -> Value {
     let mut headers = spec.headers.to_vec();
     if spec.status == 200 && endpoint.is_fresh {
         headers.push(STALE);
@@ -152,13 +152,13 @@ fn response(endpoint: &EndpointDeclaration, spec: &ResponseSpec, generator: &mut
     if !headers.is_empty() {
         response["headers"] = headers.iter().map(|name| (canonical_name(name), describe_header(name))).collect();
     }
-    if let Some(content) = content(spec.body, generator) {
+    if let Some(content) = describe_content(spec.body, generator) {
         response["content"] = content;
     }
     response
 }
 
-fn content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
+fn describe_content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
     let (media_type, schema) = match shape {
         BodyShape::Nothing => return None,
         BodyShape::Json(schema) => ("application/json", json!(schema(generator))),

@@ -31,7 +31,7 @@ use pacemaker_raft::ProposeError;
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Route, raw, typed};
+use crate::http::endpoint::{Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::http::packages::failures::{fetch_failed, not_found, push_failed, refusal};
@@ -46,11 +46,11 @@ const MISSING_MAX: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        raw(&LOOK_UP, head(lookup)),
-        raw(&DOWNLOAD, get(download)),
-        raw(&UPLOAD, put(upload)),
-        typed(&SOURCE, assembly::source),
-        raw(&ASSEMBLE, put(assembly::assemble)),
+        raw_route(&LOOK_UP, head(lookup)),
+        raw_route(&DOWNLOAD, get(download)),
+        raw_route(&UPLOAD, put(upload)),
+        typed_route(&SOURCE, assembly::source),
+        raw_route(&ASSEMBLE, put(assembly::assemble)),
     ]
 }
 

@@ -24,20 +24,20 @@ use pacemaker_core::records::users::Scope;
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::deployments::job_started;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, sessions};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&VIEW, view),
-        typed(&BEGIN, begin),
-        typed(&END, end),
-        typed(&RETURN, return_to_point),
-        typed(&SET_APPROVERS, set_approvers),
-        typed(&REQUESTS, async |api, call: Call| Ok(visible_requests(&api, &call.caller))),
-        typed(&APPROVE, approve),
-        typed(&REJECT, reject),
+        typed_route(&VIEW, view),
+        typed_route(&BEGIN, begin),
+        typed_route(&END, end),
+        typed_route(&RETURN, return_to_point),
+        typed_route(&SET_APPROVERS, set_approvers),
+        typed_route(&REQUESTS, async |api, call: Call| Ok(visible_requests(&api, &call.caller))),
+        typed_route(&APPROVE, approve),
+        typed_route(&REJECT, reject),
     ]
 }
 

@@ -9,11 +9,11 @@ use pacemaker_core::command::{Command, OrderRecovery};
 
 use super::backups::copy_failed;
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&ARCHIVE, archive), typed(&RECOVER, recover)]
+    vec![typed_route(&ARCHIVE, archive), typed_route(&RECOVER, recover)]
 }
 
 async fn archive(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ArchiveView> {

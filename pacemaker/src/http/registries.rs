@@ -11,7 +11,7 @@ use pacemaker_core::command::{Command, SetRegistry};
 use pacemaker_core::records::settings::Registry;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 
@@ -23,10 +23,10 @@ const LOGIN_MAX_BYTES: usize = 16 << 10;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        typed(&ADD, add),
-        typed(&REMOVE, remove),
-        raw(&HOOK, axum::routing::post(hook)).body_limit(HOOK_MAX_BYTES),
+        typed_route(&LIST, list),
+        typed_route(&ADD, add),
+        typed_route(&REMOVE, remove),
+        raw_route(&HOOK, axum::routing::post(hook)).body_limit(HOOK_MAX_BYTES),
     ]
 }
 

@@ -14,13 +14,13 @@ use pacemaker_core::command::{Command, RecordRouterPorts};
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Route, raw};
+use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Json, REPORT_MAX_BYTES};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&REPORT, post(receive)).body_limit(REPORT_MAX_BYTES)]
+    vec![raw_route(&REPORT, post(receive)).body_limit(REPORT_MAX_BYTES)]
 }
 
 async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json<Report>) -> ApiResult<Response> {

@@ -21,18 +21,18 @@ use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
 use crate::http::comparison::is_dry_run;
 use crate::http::deployments::may_deploy;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::hooks::{self, HOOK_MAX_BYTES};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&CONNECT, connect),
-        typed(&RENEW, renew),
-        typed(&VIEW, view),
-        typed(&FETCH, fetch),
-        typed(&DISCONNECT, disconnect),
-        raw(&HOOK, axum::routing::post(hooks::receive)).body_limit(HOOK_MAX_BYTES),
+        typed_route(&CONNECT, connect),
+        typed_route(&RENEW, renew),
+        typed_route(&VIEW, view),
+        typed_route(&FETCH, fetch),
+        typed_route(&DISCONNECT, disconnect),
+        raw_route(&HOOK, axum::routing::post(hooks::receive)).body_limit(HOOK_MAX_BYTES),
     ]
 }
 

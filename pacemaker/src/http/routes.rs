@@ -13,14 +13,14 @@ use common::secret::{MASK, Secret};
 use http::HeaderMap;
 
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Route, raw};
+use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::ApiResult;
 use crate::http::extract::Query;
 use crate::http::watch::watch;
 use crate::http::{Api, compatibility};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&TABLE, get(table))]
+    vec![raw_route(&TABLE, get(table))]
 }
 
 async fn table(

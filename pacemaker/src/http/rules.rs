@@ -21,7 +21,7 @@ use tokio::time::{interval, timeout};
 
 use crate::http::Api;
 use crate::http::deployments::job_started;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// The longest wait for routers to confirm a change. By then, a dead router no longer counts.
@@ -37,10 +37,10 @@ const TOKEN_SESSION: Span = Span::seconds(3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&VIEW, view),
-        typed(&CHANGE, change),
-        typed(&SET_WEIGHT, set_weight),
-        typed(&CREATE_TICKET, issue_ticket),
+        typed_route(&VIEW, view),
+        typed_route(&CHANGE, change),
+        typed_route(&SET_WEIGHT, set_weight),
+        typed_route(&CREATE_TICKET, issue_ticket),
     ]
 }
 

@@ -29,7 +29,7 @@ use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::{AcceptedSchemes, Caller, secret_of};
 use crate::http::deployments::job_started;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::nodes::one_off::{OneOffError, PreparedInstance, SEALED_COMMAND, start_frame};
@@ -41,7 +41,7 @@ use crate::ssh::COMMANDS_PER_USER_MAX;
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&RUN, post(run)), raw(&SESSION, post(session)), typed(&START, start)]
+    vec![raw_route(&RUN, post(run)), raw_route(&SESSION, post(session)), typed_route(&START, start)]
 }
 
 async fn run(
@@ -154,7 +154,7 @@ async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, StartRun>) -> A
     job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
-/// What is recorded of a command.
+/// Builds the record of a one-off command.
 fn run_record(
     node: NodeId,
     assigned: &AssignedInstance,

@@ -17,7 +17,7 @@ use pacemaker_core::command::{Command, RecordInstallation};
 use serde::de::DeserializeOwned;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 
@@ -25,7 +25,7 @@ use crate::http::nodes::missing;
 const NODE_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&VERSIONS, versions), typed(&INSTALL, install)]
+    vec![typed_route(&LIST, list), typed_route(&VERSIONS, versions), typed_route(&INSTALL, install)]
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {

@@ -17,12 +17,12 @@ use pacemaker_core::records::users::SecondFactor;
 use crate::auth::totp::TotpKey;
 use crate::http::Api;
 use crate::http::account::session_of;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::sessions::check_password;
 
 /// The name under which keys are sealed.
-const KEY: &str = "PM_SECOND_FACTOR";
+const KEY_SEAL_NAME: &str = "PM_SECOND_FACTOR";
 /// The fewest digits of a recovery code. They have 66 bits, so they need no slow hash.
 const RECOVERY_DIGITS_MIN: usize = 20;
 /// The most recovery codes that a user has.
@@ -31,7 +31,7 @@ const WRONG_CODE: &str =
     "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&SET_SECOND_FACTOR, set)]
+    vec![typed_route(&SET_SECOND_FACTOR, set)]
 }
 
 async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> ApiResult<()> {
@@ -62,7 +62,7 @@ fn confirm(api: &Api, authenticator: &Authenticator) -> ApiResult<SecondFactor> 
         .ok_or_else(|| invalid("invalid", "The key must have 16 to 64 bytes, in upper-case Base32 without padding."))?;
     let step = totp_key.step_of(code.reveal(), wall_clock()).ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?;
 
-    Ok(SecondFactor { step, key: api.context.sealer.seal(KEY, key.reveal()), recovery })
+    Ok(SecondFactor { step, key: api.context.sealer.seal(KEY_SEAL_NAME, key.reveal()), recovery })
 }
 
 /// The digest of a recovery code, however it was grouped. None if it is too short to be a recovery code.
@@ -93,7 +93,7 @@ pub(super) fn check_code(api: &Api, account: &UserName, code: Option<&Secret>) -
     let key = api
         .context
         .sealer
-        .open(KEY, &factor.key.0)
+        .open(KEY_SEAL_NAME, &factor.key.0)
         .map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {

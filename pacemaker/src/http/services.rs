@@ -32,28 +32,28 @@ use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::backups::{copy_failed, final_backup, last_order, propose_as};
 use crate::http::deployments::{job_started, may_deploy};
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{IdempotencyKey, Path};
 use crate::services::{self, ImportTarget, Transfer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&SIZES, sizes),
-        typed(&BACK_UP, back_up),
-        typed(&RESTORE, restore),
-        raw(&DOWNLOAD, get(download)),
-        typed(&DELETE_BACKUP, delete_backup),
-        raw(&EXPORT, get(export)),
-        raw(&IMPORT, post(import)),
-        typed(&PLAN, plan),
-        typed(&MOVE, move_to),
-        typed(&ROTATE, rotate),
-        typed(&ADD, add),
-        typed(&ATTACH, attach),
-        typed(&DETACH, detach),
-        typed(&REMOVE, remove),
-        typed(&REMOVE_WITHOUT_BACKUP, remove_without_backup),
+        typed_route(&SIZES, sizes),
+        typed_route(&BACK_UP, back_up),
+        typed_route(&RESTORE, restore),
+        raw_route(&DOWNLOAD, get(download)),
+        typed_route(&DELETE_BACKUP, delete_backup),
+        raw_route(&EXPORT, get(export)),
+        raw_route(&IMPORT, post(import)),
+        typed_route(&PLAN, plan),
+        typed_route(&MOVE, move_to),
+        typed_route(&ROTATE, rotate),
+        typed_route(&ADD, add),
+        typed_route(&ATTACH, attach),
+        typed_route(&DETACH, detach),
+        typed_route(&REMOVE, remove),
+        typed_route(&REMOVE_WITHOUT_BACKUP, remove_without_backup),
     ]
 }
 

@@ -28,7 +28,7 @@ use crate::auth::openid::{self, LoginRefusal};
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, raw, typed};
+use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::second_factor::check_code;
 
@@ -39,10 +39,10 @@ const PROVIDER_LOGIN_TTL: Span = Span::seconds(24 * 3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LOG_IN, log_in),
-        typed(&LOG_OUT, log_out),
-        raw(&OPEN_CONSOLE, post(open_console)),
-        typed(&WHOAMI, whoami),
+        typed_route(&LOG_IN, log_in),
+        typed_route(&LOG_OUT, log_out),
+        raw_route(&OPEN_CONSOLE, post(open_console)),
+        typed_route(&WHOAMI, whoami),
     ]
 }
 

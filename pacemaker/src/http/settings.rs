@@ -26,12 +26,12 @@ use pacemaker_core::releases::SealedVariables;
 use super::users::unknown_scope;
 use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&LIST_MANIFEST, list_manifest), typed(&CHANGE, change), typed(&REVEAL, reveal)]
+    vec![typed_route(&LIST, list), typed_route(&LIST_MANIFEST, list_manifest), typed_route(&CHANGE, change), typed_route(&REVEAL, reveal)]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiResult<Vec<SettingView>> {
@@ -56,7 +56,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiRes
             })
             .collect();
         if call.query.inherited == Some(true) {
-            views.extend(inherited(state, application));
+            views.extend(inherited_variables(state, application));
             views.extend(from_original(state, application));
         }
         Some(views)
@@ -98,7 +98,7 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
 }
 
 /// The variables of the current release that are not settings. The variables of services count as secrets.
-fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
+fn inherited_variables(state: &State, application: &Application) -> Vec<SettingView> {
     let services = state.service_variables(application, application.current_or_newest());
     let mut views = type_variables(state, application);
     let version = application.current_or_newest();
@@ -133,7 +133,7 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
     let original = if is_new { state.preview_source(preview) } else { None };
     let Some(original) = original else { return Vec::new() };
 
-    let mut views = inherited(state, original);
+    let mut views = inherited_variables(state, original);
     views.retain(|view| {
         [PLAN, RULES, GENERATION].contains(&view.name.as_str()) || view.source.as_deref() == Some("workspace")
     });
@@ -208,7 +208,7 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set_names))
     });
-    let unused = api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set_names));
+    let unused = api.read(|state| find_unused_names(find(state, &request.workspace, &request.application)?, &set_names));
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),
@@ -224,7 +224,7 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
 }
 
 /// The names that neither a process nor the name of an image uses.
-fn unused(application: &Application, set_names: &[VariableName]) -> Option<Vec<VariableName>> {
+fn find_unused_names(application: &Application, set_names: &[VariableName]) -> Option<Vec<VariableName>> {
     let version = application.current_or_newest()?;
     let mut unused: Vec<_> = set_names.iter().filter(|name| version.ignores_setting(name)).cloned().collect();
     if !unused.is_empty() {

@@ -16,12 +16,12 @@ use pacemaker_core::records::users::Scope;
 use crate::http::Api;
 use crate::http::account::session_of;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::ssh::keys;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&ADD, add), typed(&REMOVE, remove)]
+    vec![typed_route(&LIST, list), typed_route(&ADD, add), typed_route(&REMOVE, remove)]
 }
 
 /// True if the caller may manage the keys of a user. A key has all rights of its user, so a program's token does not

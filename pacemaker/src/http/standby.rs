@@ -10,12 +10,12 @@ use common::id::{ApplicationId, ServiceName};
 use pacemaker_core::command::{Command, SetStandby, TakeOver};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::services;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&SET, set), typed(&TAKE_OVER, take_over), typed(&ACTIVITY, activity)]
+    vec![typed_route(&SET, set), typed_route(&TAKE_OVER, take_over), typed_route(&ACTIVITY, activity)]
 }
 
 async fn set(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, StandbyRequest>) -> ApiResult<()> {

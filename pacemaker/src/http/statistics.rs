@@ -13,7 +13,7 @@ use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::monitoring::statistics::{StatisticsRequest, point};
 
@@ -21,7 +21,7 @@ use crate::monitoring::statistics::{StatisticsRequest, point};
 const TOTAL_POINTS_MAX: u64 = 500_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&APPLICATIONS, applications), typed(&NODES, nodes)]
+    vec![typed_route(&APPLICATIONS, applications), typed_route(&NODES, nodes)]
 }
 
 async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<Statistics> {

@@ -16,7 +16,7 @@ use crate::auth::authority::Authority;
 use crate::config::token_hash;
 use crate::http::Api;
 use crate::http::certificates::{authority, pacemakers};
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
 
@@ -24,7 +24,7 @@ use crate::http::extract::IdempotencyKey;
 const SECRET_CHARACTERS: usize = 32;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&CREATE_JOIN_TOKEN, create)]
+    vec![typed_route(&CREATE_JOIN_TOKEN, create)]
 }
 
 async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiResult<JoinTokenCreated> {
@@ -39,7 +39,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiR
         ));
     }
 
-    let secret = secret(authority, &key)?;
+    let secret = generate_secret(authority, &key)?;
     let hash = token_hash(&secret);
     let expires = grant(&api, &hash, &request, key).await?;
 
@@ -87,7 +87,7 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Idempotenc
 
 /// The secret is random, but the same for one `Idempotency-Key` at every pacemaker, so a lost answer can be requested
 /// again. It can only be computed with the authority's key.
-fn secret(authority: &Authority, key: &IdempotencyKey) -> ApiResult<String> {
+fn generate_secret(authority: &Authority, key: &IdempotencyKey) -> ApiResult<String> {
     let mut seed = authority.key_pem();
     match key.text() {
         Some(key) => {

@@ -9,12 +9,12 @@ use common::id::{ApplicationId, ServiceName};
 use pacemaker_core::command::{Command, DeleteOldData, UpgradeServer};
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
 use crate::http::services::last_files_order;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&UPGRADE, upgrade), typed(&DELETE_OLD_DATA, delete_old_data)]
+    vec![typed_route(&UPGRADE, upgrade), typed_route(&DELETE_OLD_DATA, delete_old_data)]
 }
 
 async fn upgrade(

@@ -10,11 +10,11 @@ use pacemaker_core::cluster::usage::{Amounts, month_of};
 
 use crate::duties::usage::Meter;
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&USAGE, usage)]
+    vec![typed_route(&USAGE, usage)]
 }
 
 impl Api {

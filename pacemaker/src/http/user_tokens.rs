@@ -16,11 +16,11 @@ use pacemaker_core::users::{ADMINISTRATOR, TokenList};
 use super::users::{scope, unknown_scope};
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&CREATE, create), typed(&REVOKE, revoke)]
+    vec![typed_route(&LIST, list), typed_route(&CREATE, create), typed_route(&REVOKE, revoke)]
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
@@ -74,7 +74,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
         }
         Ok(scope)
     })?;
-    let owner = owner(&api, &call.caller, request.role, scope)?;
+    let owner = authorize_token_creation(&api, &call.caller, request.role, scope)?;
 
     let hash = request.hash;
     let stored_token = || {
@@ -101,8 +101,9 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     }
 }
 
-/// The owner of the new token, which never allows more than its owner may do.
-fn owner(api: &Api, caller: &Caller, role: UserRole, scope: Scope) -> ApiResult<Option<UserName>> {
+/// Checks that the caller may create a token with `role` in `scope`, and returns the token's owner. A token never
+/// allows more than its owner may do.
+fn authorize_token_creation(api: &Api, caller: &Caller, role: UserRole, scope: Scope) -> ApiResult<Option<UserName>> {
     let Some(user) = caller.user() else {
         return Ok(None);
     };

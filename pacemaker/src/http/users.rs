@@ -17,18 +17,18 @@ use pacemaker_core::records::users::{Grant, Provider, Scope, User};
 use pacemaker_core::users::Grantee;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        typed(&INVITE, invite),
-        typed(&REMOVE, remove),
-        typed(&SET_ROLE, set_role),
-        typed(&GROUPS, groups),
-        typed(&SET_PROVIDER, set_provider),
-        typed(&PROVIDER, provider),
+        typed_route(&LIST, list),
+        typed_route(&INVITE, invite),
+        typed_route(&REMOVE, remove),
+        typed_route(&SET_ROLE, set_role),
+        typed_route(&GROUPS, groups),
+        typed_route(&SET_PROVIDER, set_provider),
+        typed_route(&PROVIDER, provider),
     ]
 }
 

@@ -22,7 +22,7 @@ use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 
 /// The headers in which routers describe a visitor's request.
-const FORWARDED: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto"];
+const FORWARDED_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto"];
 
 /// Gives the request the visitor's address, or removes forged headers.
 pub(crate) async fn middleware(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
@@ -37,7 +37,7 @@ pub(crate) async fn middleware(State(api): State<Arc<Api>>, mut request: Request
             request.extensions_mut().insert(sender);
         }
         None => {
-            for name in FORWARDED {
+            for name in FORWARDED_HEADERS {
                 request.headers_mut().remove(name);
             }
             if has_header {

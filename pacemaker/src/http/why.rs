@@ -14,7 +14,7 @@ use pacemaker_core::records::users::Scope;
 use crate::duties::autoscaling::backlog;
 use crate::http::Api;
 use crate::http::applications::held_commit;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::services;
 
@@ -22,7 +22,7 @@ use crate::services;
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&EXPLAIN, explain)]
+    vec![typed_route(&EXPLAIN, explain)]
 }
 
 async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explanation> {

@@ -14,17 +14,17 @@ use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&LIST, list),
-        typed(&CREATE, create),
-        typed(&DELETE, remove),
-        typed(&QUOTA, quota),
-        typed(&LIMIT, limit),
-        typed(&CHANGE, change),
+        typed_route(&LIST, list),
+        typed_route(&CREATE, create),
+        typed_route(&DELETE, remove),
+        typed_route(&QUOTA, quota),
+        typed_route(&LIMIT, limit),
+        typed_route(&CHANGE, change),
     ]
 }
 

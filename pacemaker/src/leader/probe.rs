@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 /// The most probes at once. If the network is cut, they must not take a socket for each of a thousand nodes.
 const CONCURRENCY: usize = 64;
 /// Every node that runs a role answers here, whatever the state of the role.
-const PATH: &str = "/healthz";
+const HEALTH_PATH: &str = "/healthz";
 
 /// The result of one probe.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Prober {
 
     fn probe(&mut self, node: &Node, ttl: Span) {
         let id = node.id;
-        let url = format!("{}{PATH}", node.description.api.trim_end_matches('/'));
+        let url = format!("{}{HEALTH_PATH}", node.description.api.trim_end_matches('/'));
         let timeout = ttl.duration() / 3;
         let client = self.connections.to(id);
 

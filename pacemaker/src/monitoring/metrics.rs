@@ -49,7 +49,7 @@ pub(crate) struct Metrics {
     pub(crate) crons_failing: Gauge,
     /// Services whose last backup failed or is overdue.
     pub(crate) backups_failing: Gauge,
-    /// The rows in the list of what is out of date; 0 on followers.
+    /// The number of outdated items; 0 on followers.
     pub(crate) outdated: Gauge,
     /// The age of each node's newest report, by node and role.
     pub(crate) node_report_age_ms: Family<NodeReportLabel, Gauge>,

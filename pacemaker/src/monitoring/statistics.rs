@@ -37,7 +37,7 @@ const CACHE_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StatisticsRequest {
     pub(crate) window: Window,
-    /// What the series are separated by; none for the series of the machines themselves.
+    /// The grouping of the series; none for the series of the machines themselves.
     pub(crate) by: Option<SeriesGrouping>,
     pub(crate) application: Option<ApplicationId>,
 }

@@ -37,7 +37,7 @@ const DOWN_LIMIT: Duration = Duration::from_secs(8);
 /// The frames that a command sends. They end early if its node is lost.
 pub(crate) type CommandOutput = BoxStream<'static, reqwest::Result<Bytes>>;
 
-/// What running a command needs; clones share their state.
+/// The dependencies for running one-off commands. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct OneOffs {
     pub(crate) replica: Arc<Replica>,

@@ -55,7 +55,7 @@ pub(crate) struct DelegatedTask {
     pub(crate) tools: Vec<ToolSpec>,
 }
 
-/// What a running task reports.
+/// An event that a running task reports.
 pub(crate) enum TaskEvent {
     /// Standard output.
     Output(Vec<u8>),
@@ -308,8 +308,8 @@ pub(crate) fn append_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Why a task ended if its node was lost.
-pub(crate) const LOST: &str = "the node that ran it stopped answering";
+pub(crate) const NODE_LOST_REASON: &str = "the node that ran it stopped answering";
 
 fn lost() -> TaskEvent {
-    TaskEvent::End(RunEnd::failed(LOST))
+    TaskEvent::End(RunEnd::failed(NODE_LOST_REASON))
 }

@@ -14,7 +14,7 @@ const NAME_MAX_BYTES: usize = 30;
 /// Digits that distinguish the accounts of different clusters.
 const CLUSTER_DIGITS: usize = 4;
 /// The end of every password: servers may require upper and lower case and another character.
-const POLICY: &str = "-A";
+const PASSWORD_SUFFIX: &str = "-A";
 /// Digits that distinguish shortened names.
 const HASH_DIGITS: usize = 6;
 
@@ -55,7 +55,7 @@ impl Account {
         Ok(Self {
             login: login(&name, request.password),
             name,
-            password: Secret::new(format!("{}{POLICY}", password.reveal())),
+            password: Secret::new(format!("{}{PASSWORD_SUFFIX}", password.reveal())),
             hostname: offer.hostname.clone(),
             port: offer.port,
             connections: offer.connections,
@@ -112,7 +112,7 @@ pub(super) fn object(value: Value) -> Map<String, Value> {
     }
 }
 
-/// `shop_db` with its ending, shortened if it is too long.
+/// A name such as `shop_db`, followed by `suffix`. The name is shortened if it is too long.
 fn name(application: &str, service: &str, suffix: &str) -> String {
     let sanitize = |text: &str| -> String {
         text.to_ascii_lowercase()

@@ -27,7 +27,7 @@ use super::{CheckResult, CreateResult, Provider, ServiceRequest};
 pub(super) struct Bucket;
 
 /// The name of the policy with an account's rights.
-const POLICY: &str = "paasmaker";
+const POLICY_NAME: &str = "paasmaker";
 /// Digits that distinguish a bucket from those of other customers.
 const HASH_DIGITS: usize = 12;
 /// Some servers need seconds until they accept a new key.
@@ -50,7 +50,7 @@ impl Provider for Bucket {
         let login = &account.login;
         server.create_bucket(&bucket).await?;
         server.create_account(login).await?;
-        server.allow(login, POLICY, &policy(&server.resource(&bucket))).await?;
+        server.allow(login, POLICY_NAME, &policy(&server.resource(&bucket))).await?;
 
         let key_ids = server.keys(login).await?;
         let issued = request.issued()?.into_iter().find_map(|issued| {
@@ -79,7 +79,7 @@ impl Provider for Bucket {
         let server = server(&request)?;
         let account = Account::for_request(&request)?;
         for login in account.logins() {
-            server.remove_account(&login, POLICY).await?;
+            server.remove_account(&login, POLICY_NAME).await?;
         }
 
         let bucket = name(&request, &account);
@@ -100,7 +100,7 @@ impl Provider for Bucket {
         let server = server(&request)?;
         let account = Account::for_request(&request)?;
         for login in account.stale_logins() {
-            server.remove_account(&login, POLICY).await?;
+            server.remove_account(&login, POLICY_NAME).await?;
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ fn check_region(request: &ServiceRequest, server: &Server) -> io::Result<()> {
     )))
 }
 
-/// All rights, except for those with which the bucket could not be deleted together with its application.
+/// A policy that grants all rights, except rights that could prevent deleting the bucket together with its application.
 fn policy(bucket: &str) -> String {
     let resources = [bucket.to_owned(), format!("{bucket}/*")];
     let policy = json!({

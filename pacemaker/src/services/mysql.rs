@@ -21,10 +21,10 @@ use super::transfer::Content;
 use super::{CheckResult, CreateResult, Provider, ServiceRequest, abbreviate, await_greeting};
 
 /// A query for the connections to a database, and the server's limit.
-const CONNECTIONS: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
+const CONNECTIONS_QUERY: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
 
 /// A query for the five highest [`QueryCost`]s in the slow log of a managed server.
-const COSTS: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
+const COSTS_QUERY: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
     FROM mysql.slow_log WHERE db = ? GROUP BY 1 ORDER BY 3 DESC LIMIT 5";
 
 /// The server's error code for a `KILL` of a session that has already ended.
@@ -129,10 +129,10 @@ impl Provider for Mysql {
         let mut connection = connect(&request).await?;
 
         let (connections, limit): (u64, u64) =
-            connection.exec_first(CONNECTIONS, (&account.name,)).await.map_err(io_error)?.unwrap_or_default();
+            connection.exec_first(CONNECTIONS_QUERY, (&account.name,)).await.map_err(io_error)?.unwrap_or_default();
         let mut rows: Vec<(Vec<u8>, u64, u64)> = Vec::new();
         if request.is_managed {
-            rows = connection.exec(COSTS, (&account.name,)).await.map_err(io_error)?;
+            rows = connection.exec(COSTS_QUERY, (&account.name,)).await.map_err(io_error)?;
         }
         connection.disconnect().await.map_err(io_error)?;
 

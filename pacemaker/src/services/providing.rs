@@ -33,7 +33,7 @@ use crate::storage::blobs::JobLogs;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Credentials that are not secret. Any other credential may come from an administrator's program, so it may be secret.
-const OPEN: [&str; 9] =
+const PUBLIC_CREDENTIALS: [&str; 9] =
     ["protocol", "hostname", "port", "database", "username", "prefix", "provider", "bucket", "region"];
 
 /// The duty to provide services; clones share the logs.
@@ -47,7 +47,7 @@ pub(crate) struct ServiceDuty {
     handled: Generation,
 }
 
-/// What only one task handles at a time.
+/// The subject of a task. Only one task handles each subject at a time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ServiceTaskKey {
     Job(JobId),
@@ -389,7 +389,7 @@ fn seal(plain_credentials: &mut Map<String, Value>, sealer: &Sealer) {
     let has_open_endpoint = plain_credentials.get("protocol").and_then(Value::as_str) == Some("s3");
     credentials::replace(plain_credentials, |name, value| {
         let is_open_endpoint = name == "endpoint" && has_open_endpoint;
-        if OPEN.contains(&name) || is_open_endpoint {
+        if PUBLIC_CREDENTIALS.contains(&name) || is_open_endpoint {
             return None;
         }
         Some(sealer.seal_credential(name, value.as_str()?))

@@ -20,10 +20,10 @@ use super::{CheckResult, CreateResult, Provider, ServiceRequest};
 
 pub(super) struct Redis;
 
-/// What an account may do with its keys. It must not see the names of others' keys.
+/// The commands that an account may run on its keys. An account must not see the key names of other accounts.
 const ACL_RULES: [&str; 6] = ["+@all", "-@admin", "-@dangerous", "-scan", "-randomkey", "+info"];
 /// The account that every Redis has from the start.
-const DEFAULT: &str = "default";
+const DEFAULT_ACCOUNT: &str = "default";
 
 #[async_trait]
 impl Provider for Redis {
@@ -37,7 +37,7 @@ impl Provider for Redis {
             let password = format!(">{}", account.password.reveal());
             if is_managed {
                 // Old clients also know this account, which may have several passwords.
-                change_accounts(client, &["SETUSER", DEFAULT, &password])?;
+                change_accounts(client, &["SETUSER", DEFAULT_ACCOUNT, &password])?;
             } else {
                 let [keys, channels] = ['~', '&'].map(|sign| format!("{sign}{}:*", account.name));
                 let user = ["SETUSER", &account.login, "reset", "on", &password];
@@ -71,7 +71,7 @@ impl Provider for Redis {
             }
             let [first, second] =
                 [&administrator_password, &account.password].map(|password| format!(">{}", password.reveal()));
-            change_accounts(client, &["SETUSER", DEFAULT, "resetpass", &first, &second])
+            change_accounts(client, &["SETUSER", DEFAULT_ACCOUNT, "resetpass", &first, &second])
         })
         .await
     }
@@ -195,7 +195,7 @@ fn credentials(account: &Account, is_managed: bool) -> Map<String, Value> {
     let Account { name, login, password, hostname, port, .. } = account;
     let password = password.reveal();
     let address = account.address();
-    let username = if is_managed { DEFAULT } else { login };
+    let username = if is_managed { DEFAULT_ACCOUNT } else { login };
     let mut credentials = object(json!({
         "protocol": "redis",
         "hostname": hostname,

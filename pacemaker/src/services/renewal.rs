@@ -10,7 +10,7 @@ use super::providing::ServiceDuty;
 use crate::duties::runner::AttemptOutcome;
 
 /// The delay between two attempts. A failed release is not repeated at once, because it may need a backup first.
-const DELAY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 impl ServiceDuty {
     /// Makes a new release of an application that has outdated addresses of its servers.
@@ -48,6 +48,6 @@ impl ServiceDuty {
             (!is_busy).then_some(())
         };
         replica.wait_for(is_idle).await;
-        if replica.read(is_stale) { AttemptOutcome::RetryAfter(DELAY) } else { AttemptOutcome::Done }
+        if replica.read(is_stale) { AttemptOutcome::RetryAfter(RETRY_DELAY) } else { AttemptOutcome::Done }
     }
 }

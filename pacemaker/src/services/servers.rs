@@ -17,12 +17,12 @@ use pacemaker_raft::Replica;
 
 use super::mongodb;
 use super::providing::TermProposer;
-use crate::auth::sealing::{OFFER, Sealer};
+use crate::auth::sealing::{OFFER_SEAL_NAME, Sealer};
 
 /// The name under which the password is sealed.
-const PASSWORD: &str = "SERVER_PASSWORD";
+const PASSWORD_SEAL_NAME: &str = "SERVER_PASSWORD";
 /// How long to wait after a server could not be started: each start is a job that users see.
-const DELAY: Duration = Duration::from_secs(20);
+const RESTART_DELAY: Duration = Duration::from_secs(20);
 
 /// The time limit for a supervisor's response.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl ManagedService<'_> {
             hostname: address.to_string(),
             port,
             username: kind.administrator.to_owned(),
-            password: self.sealer.seal(OFFER, &self.password()),
+            password: self.sealer.seal(OFFER_SEAL_NAME, &self.password()),
             storage: None,
             connections: None,
             workspaces: BTreeSet::new(),
@@ -69,7 +69,7 @@ impl ManagedService<'_> {
                 format!("{} is being started for it", kind.title)
             }
             Err(ServerState::Failed(reason)) => {
-                host::delay(DELAY).await;
+                host::delay(RESTART_DELAY).await;
                 self.create(proposer).await?;
                 reason
             }
@@ -114,7 +114,7 @@ impl ManagedService<'_> {
             application: self.owner,
             service: self.service.name.clone(),
             plugin: self.service.plugin.clone(),
-            password: self.sealer.seal(PASSWORD, &self.password()),
+            password: self.sealer.seal(PASSWORD_SEAL_NAME, &self.password()),
             image: (self.service.plugin.as_str() == MONGODB).then(|| Box::new(mongodb::image())),
             tool: tool.map(Box::new),
         });

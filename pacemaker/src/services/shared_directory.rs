@@ -13,9 +13,9 @@ use tokio::sync::Semaphore;
 use super::{CheckResult, ServiceRequest};
 
 /// Limits the threads that wait for storage that hangs: a thread outlives its request, which is then repeated.
-static ACCESSES: Semaphore = Semaphore::const_new(4);
+static ACCESS_PERMITS: Semaphore = Semaphore::const_new(4);
 /// Deleting many files takes longer than a request may. The repeated request waits here until the first thread is done.
-static REMOVALS: Semaphore = Semaphore::const_new(1);
+static REMOVAL_PERMITS: Semaphore = Semaphore::const_new(1);
 
 /// Creates the folder of a new service.
 pub(super) async fn create(request: &ServiceRequest) -> io::Result<()> {
@@ -30,7 +30,7 @@ pub(super) async fn create(request: &ServiceRequest) -> io::Result<()> {
         io::Error::new(io::ErrorKind::InvalidInput, reason)
     })?;
 
-    blocking(&ACCESSES, move || {
+    run_blocking(&ACCESS_PERMITS, move || {
         open(&storage)?;
         create_private_directory(&directory.folder.join(REPLACED_FILES))?;
         create_private_directory(&directory.files())?;
@@ -47,7 +47,7 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
         return Ok(());
     };
 
-    blocking(&REMOVALS, move || {
+    run_blocking(&REMOVAL_PERMITS, move || {
         // Without the mount, the folder would only seem to be gone.
         check_local_mount(&storage)?;
         remove_if_present(&folder)?;
@@ -63,7 +63,7 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
 pub(super) async fn check(request: &ServiceRequest) -> CheckResult {
     let storage = storage(request)?.clone();
     let description = format!("{} is mounted", storage.mount_point);
-    blocking(&ACCESSES, move || open(&storage)).await?;
+    run_blocking(&ACCESS_PERMITS, move || open(&storage)).await?;
     Ok(description)
 }
 
@@ -102,7 +102,7 @@ fn directory(request: &ServiceRequest) -> io::Result<Option<SharedDirectory>> {
     Ok(storage(request)?.directory(request.owner, &request.name, &request.service.name))
 }
 
-async fn blocking(
+async fn run_blocking(
     permits: &'static Semaphore,
     work: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {

@@ -77,7 +77,7 @@ impl Transfer {
         Ok(Self { provider, request })
     }
 
-    /// What the provider copies.
+    /// The kind of data that the provider exports.
     pub(crate) fn copies(&self) -> ExportedData {
         service::exported_data(self.provider.name())
     }

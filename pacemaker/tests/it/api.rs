@@ -1,4 +1,4 @@
-//! Who may ask what, and how every refusal looks.
+//! Access to the API, and the format of refusals.
 
 use common::api::BODY_MAX_BYTES;
 use common::assignment::{HeartReport, InstanceReport, Report};
@@ -16,7 +16,7 @@ async fn request_without_a_known_token_is_refused_everywhere() {
 
     // Each endpoint gets only one wrong token, because too many would be refused for another reason.
     let mut wrong_tokens = ["", "x", "administrator-token-0123456789abcdeF"].iter().cycle();
-    for (method, path) in operations(&pacemaker).await {
+    for (method, path) in list_operations(&pacemaker).await {
         if is_public(&method, &path) || method == Method::HEAD {
             continue;
         }
@@ -105,7 +105,7 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
     let allowed_under =
         ["/v1/approvals", "/v1/approvers", "/v1/packages/", "/v1/replicas/", "/v1/account", "/v1/ssh-keys"];
 
-    for (method, path) in operations(&pacemaker).await {
+    for (method, path) in list_operations(&pacemaker).await {
         let operation = format!("{method} {path}");
         let is_allowed = is_public(&method, &path)
             || allowed.contains(&&*operation)
@@ -124,7 +124,7 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
 async fn every_documented_operation_is_served_and_takes_no_other_method() {
     let (_directory, pacemaker) = fresh().await;
 
-    for (method, path) in operations(&pacemaker).await {
+    for (method, path) in list_operations(&pacemaker).await {
         if is_for_git(&path) {
             continue;
         }
@@ -141,14 +141,14 @@ async fn every_documented_operation_is_served_and_takes_no_other_method() {
 #[tokio::test]
 async fn idempotency_key_is_documented_wherever_it_applies() {
     let (_directory, pacemaker) = fresh().await;
-    let document = document(&pacemaker).await;
+    let document = fetch_document(&pacemaker).await;
     let documented =
         document["paths"].as_object().unwrap().values().flat_map(|methods| methods.as_object().unwrap().values());
     let takes_key = |operation: &Value| {
         operation["parameters"].as_array().unwrap().iter().any(|parameter| parameter["name"] == "Idempotency-Key")
     };
 
-    for ((method, path), operation) in operations(&pacemaker).await.into_iter().zip(documented) {
+    for ((method, path), operation) in list_operations(&pacemaker).await.into_iter().zip(documented) {
         if matches!(method, Method::GET | Method::HEAD) || is_for_git(&path) {
             assert!(!takes_key(operation), "{method} {path}");
             continue;
@@ -280,7 +280,7 @@ async fn metrics_and_health_need_no_token() {
     assert_eq!(text.matches("# EOF").count(), 1);
 }
 
-async fn document(pacemaker: &Pacemaker) -> Value {
+async fn fetch_document(pacemaker: &Pacemaker) -> Value {
     http_client().get(format!("{}/v1/openapi.json", pacemaker.url)).send().await.unwrap().json().await.unwrap()
 }
 
@@ -309,8 +309,8 @@ fn is_public(method: &Method, path: &str) -> bool {
 }
 
 /// Every operation of the OpenAPI document in its order, its parameters filled in.
-async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
-    let document = document(pacemaker).await;
+async fn list_operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
+    let document = fetch_document(pacemaker).await;
     let mut operations = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         let path = path

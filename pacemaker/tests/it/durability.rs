@@ -1,4 +1,4 @@
-//! What was acknowledged is kept.
+//! Acknowledged writes are never lost.
 
 use std::fs;
 

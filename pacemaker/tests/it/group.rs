@@ -107,7 +107,7 @@ impl Group {
         Client::new(&urls, token).unwrap()
     }
 
-    /// What a member says of the cluster.
+    /// The cluster as `member` reports it.
     pub(crate) async fn view(&self, member: u64) -> Option<ClusterView> {
         self.running[&member].administrator().cluster().await.ok()
     }

@@ -17,7 +17,7 @@ use crate::node::description;
 #[tokio::test]
 async fn chunk_sent_to_any_pacemaker_is_readable_from_all() {
     let group = Group::with_voters(3).await;
-    let job = job(&group).await;
+    let job = start_long_job(&group).await;
     let mut followers = Vec::new();
     for pacemaker in group.running.values() {
         let client = pacemaker.administrator();
@@ -37,14 +37,14 @@ async fn chunk_sent_to_any_pacemaker_is_readable_from_all() {
     }
     for pacemaker in group.running.values() {
         let client = pacemaker.administrator();
-        assert_eq!(text(&client, job).await, "by 1\nby 2\nby 3\n");
+        assert_eq!(read_log_text(&client, job).await, "by 1\nby 2\nby 3\n");
     }
 }
 
 #[tokio::test]
 async fn builder_continues_without_loss_after_the_leader_dies() {
     let mut group = Group::with_voters(3).await;
-    let job = job(&group).await;
+    let job = start_long_job(&group).await;
     let mut expected = String::new();
 
     for round in 0..3 {
@@ -66,18 +66,18 @@ async fn builder_continues_without_loss_after_the_leader_dies() {
         group.running[&leader].ready().await;
         // The former leader was away, but still shows the whole log.
         let client = group.running[&leader].administrator();
-        assert_eq!(text(&client, job).await, expected);
+        assert_eq!(read_log_text(&client, job).await, expected);
     }
 
     for pacemaker in group.running.values() {
-        assert_eq!(text(&pacemaker.administrator(), job).await, expected);
+        assert_eq!(read_log_text(&pacemaker.administrator(), job).await, expected);
     }
 }
 
 #[tokio::test]
 async fn log_that_only_the_majority_has_outlives_its_leader() {
     let mut group = Group::with_voters(3).await;
-    let job = job(&group).await;
+    let job = start_long_job(&group).await;
     let leader = group.leader().await;
     let lagging = leader % 3 + 1;
     let other = (leader + 1) % 3 + 1;
@@ -92,14 +92,14 @@ async fn log_that_only_the_majority_has_outlives_its_leader() {
 
     for member in [lagging, other] {
         let client = group.running[&member].administrator();
-        assert_eq!(text(&client, job).await, "acknowledged\nand more\n");
+        assert_eq!(read_log_text(&client, job).await, "acknowledged\nand more\n");
     }
 }
 
 #[tokio::test]
 async fn log_of_a_finished_job_is_closed_on_every_pacemaker() {
     let group = Group::with_voters(3).await;
-    let job = job(&group).await;
+    let job = start_long_job(&group).await;
     append(&builder(&group), job, "", "last words\n").await;
     let client = group.client();
     client.change(&ABORT, job, &(), Some("key")).await.unwrap();
@@ -120,7 +120,7 @@ async fn log_of_a_finished_job_is_closed_on_every_pacemaker() {
 }
 
 /// A job that goes on for as long as the test.
-async fn job(group: &Group) -> JobId {
+async fn start_long_job(group: &Group) -> JobId {
     let heart = NodeDescription {
         key: "heart".to_owned(),
         roles: BTreeSet::from([Role::Heart, Role::Router]),
@@ -148,7 +148,7 @@ async fn append(builder: &Client, job: JobId, before: &str, line: &str) {
     .await;
 }
 
-async fn text(client: &Client, job: JobId) -> String {
+async fn read_log_text(client: &Client, job: JobId) -> String {
     let chunk = client.job_log(job, 0, false).await.unwrap();
     String::from_utf8(chunk.bytes.to_vec()).unwrap()
 }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::Members;
 
 /// How long a pacemaker may take to report its time. A later answer says nothing about its clock.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const CLOCK_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A node that has not asked for this long now asks another pacemaker, or none.
 const RETENTION: Duration = CLOCK_INTERVAL.duration().saturating_mul(2);
 /// With this many pacemakers, most of them can be right against the leader.
@@ -70,7 +70,7 @@ impl Members {
             return Some(wall_clock());
         }
 
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + CLOCK_QUERY_TIMEOUT;
         let comparison = Comparison::begin();
         let request = self.proposer.call(status.leader?, &Request::Status, deadline);
         let Ok(PeerResponse::Status(leader)) = request.await else {
@@ -83,7 +83,7 @@ impl Members {
     }
 }
 
-/// What is wrong with clocks, one sentence each. `others` are nodes that are not pacemakers.
+/// Describes each clock problem in one sentence. `others` are the nodes that are not pacemakers.
 pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap<NodeId, i64>) -> Vec<MachineProblem> {
     let Some(leader) = status.leader else {
         return Vec::new();

@@ -105,7 +105,7 @@ impl Members {
     fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
         let unreachable = statuses.into_iter().map(|(member, status)| (member, status.unreached.unwrap_or_default()));
         let ready = group.successors().filter(|member| self.has_caught_up(group, member));
-        successor(group.own, &group.voters(), &unreachable.collect(), ready.map(|member| member.number))
+        choose_successor(group.own, &group.voters(), &unreachable.collect(), ready.map(|member| member.number))
     }
 }
 
@@ -118,7 +118,7 @@ fn find_cut_off_leader(group: &Group, statuses: &BTreeMap<u64, MemberStatus>) ->
 }
 
 /// The first candidate that is connected with a majority in both directions, if the leader is not.
-fn successor(
+fn choose_successor(
     leader: u64,
     voters: &BTreeSet<u64>,
     unreachable: &UnreachablePeers,
@@ -145,7 +145,7 @@ mod tests {
     /// The successor of member 1 in a group of three.
     fn successor_if(unreachable: &[(u64, &[u64])]) -> Option<u64> {
         let unreachable = unreachable.iter().map(|(member, peers)| (*member, peers.iter().copied().collect()));
-        successor(1, &[1, 2, 3].into(), &unreachable.collect(), [2, 3].into_iter())
+        choose_successor(1, &[1, 2, 3].into(), &unreachable.collect(), [2, 3].into_iter())
     }
 
     #[test]

@@ -44,7 +44,7 @@ const FAULT_CACHE_TTL: Duration = Duration::from_millis(300);
 pub(super) struct MachineCheck {
     /// Handshakes that were lost or refused.
     pub(super) lost: usize,
-    /// The state of its disk, if it answered and its program knows this check.
+    /// The state of the machine's disk, if the machine answered and its agent supports this check.
     pub(super) disk: Option<DiskCheck>,
     /// By how many milliseconds its clock is ahead of this machine's, to within a few seconds.
     pub(super) clock_ahead_ms: Option<i64>,

@@ -28,7 +28,7 @@ use super::{Members, clocks};
 pub(crate) struct StatusSource {
     /// The directory that holds the log.
     pub(crate) data_dir: PathBuf,
-    /// Its certificate, when it has one.
+    /// This pacemaker's certificate, if it has one.
     pub(crate) tls: Option<Tls>,
     /// The version of its program.
     pub(crate) version: &'static str,
@@ -157,7 +157,7 @@ impl Members {
         problems
     }
 
-    /// The disk with the least free space among those with the packages of a pacemaker that answers at once.
+    /// The package disk with the least free space. Only pacemakers that answer immediately are considered.
     pub(crate) async fn fullest_disk(&self) -> Option<DiskFill> {
         let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT / 4).await;
         statuses
@@ -304,7 +304,7 @@ fn joining_view(node: &Node) -> MemberView {
     }
 }
 
-/// What is wrong, worst first, one sentence each.
+/// Describes each problem of the group in one sentence, worst first.
 fn problems_of_group(
     group: &Group,
     findings: &Findings<'_>,
@@ -357,7 +357,7 @@ fn problems_of_group(
     problems
 }
 
-/// What is wrong with one pacemaker, given the protocol version in force.
+/// The problems of one pacemaker, given the active protocol version.
 fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timestamp) -> Vec<String> {
     let name = format!("Node {} ({})", member.node, member.name);
     if let Some(old) = member.known_protocol.filter(|protocol| *protocol < active) {

@@ -20,7 +20,7 @@ use crate::services::{Content, LogState, Transfer, WalReader};
 
 /// The most log in one file, which must fit into a package together with the files that it merges.
 const FILE_LOG_BYTES: u64 = 256 << 20;
-/// Log without transactions, such as that of a vacuum, is archived when it has the size of a segment.
+/// Write-ahead log without transactions, such as a vacuum writes, is archived once it reaches the size of a segment.
 const IDLE_LOG_BYTES: u64 = 16 << 20;
 
 /// The application that owns a service, and the service.

@@ -17,10 +17,10 @@ use crate::data::BackupRunner;
 use crate::data::bucket::BucketStore;
 
 /// The name under which an index is sealed.
-const INDEX: &str = "PM_ARCHIVE";
+const INDEX_SEAL_NAME: &str = "PM_ARCHIVE";
 
 impl BackupRunner {
-    /// Adopts the chains of the index if they go further than those of the state.
+    /// Reads the index, and adopts its chains if they reach further than the chains in the state.
     pub(crate) async fn read_index(&self, key: &ServiceKey) -> io::Result<()> {
         let Some((bucket, object)) = self.index_object(key) else {
             return Ok(());
@@ -38,7 +38,7 @@ impl BackupRunner {
         Ok(())
     }
 
-    /// Writes the index, unless the chains are those that were `written` last.
+    /// Writes the index, unless the chains are unchanged since they were last `written`.
     pub(super) async fn write_index(&self, key: &ServiceKey, written: &mut Option<Vec<Chain>>) -> io::Result<()> {
         let archive = self.archive(key);
         let is_up_to_date = archive.is_blank() || written.as_ref() == Some(&archive.chains);
@@ -54,7 +54,7 @@ impl BackupRunner {
             self.record_event(key, ArchiveEvent::Indexed(location)).await?;
         }
 
-        let sealed = self.context.sealer.seal(INDEX, &serde_json::to_string(&archive.chains)?);
+        let sealed = self.context.sealer.seal(INDEX_SEAL_NAME, &serde_json::to_string(&archive.chains)?);
         self.open(number)?.put_text(&object, sealed.0).await?;
         *written = Some(archive.chains);
         Ok(())
@@ -78,7 +78,7 @@ pub(in crate::data) async fn read_chains(store: &BucketStore, sealer: &Sealer, o
         return Ok(Vec::new());
     };
     let text = sealer
-        .open(INDEX, &sealed)
+        .open(INDEX_SEAL_NAME, &sealed)
         .map_err(|_| io::Error::other(format!("`{object}` in the bucket is damaged: delete it")))?;
     Ok(serde_json::from_str(&text)?)
 }

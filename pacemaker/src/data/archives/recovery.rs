@@ -41,7 +41,7 @@ pub(crate) struct RecoveryKey {
 #[derive(Debug)]
 pub(crate) struct PendingRecovery {
     order: OrderRecovery,
-    failures: u32,
+    failure_count: u32,
 }
 
 impl Duty for Recoveries {
@@ -51,25 +51,25 @@ impl Duty for Recoveries {
     fn due(&mut self, state: &State) -> Vec<(RecoveryKey, PendingRecovery)> {
         let recoveries = state.pending_recoveries().into_iter().map(|order| {
             let key = RecoveryKey { application: order.application, service: order.service.clone(), to: order.to };
-            (key, PendingRecovery { order, failures: 0 })
+            (key, PendingRecovery { order, failure_count: 0 })
         });
         recoveries.collect()
     }
 
     async fn attempt(&self, pending: &mut PendingRecovery) -> AttemptOutcome {
-        let PendingRecovery { order, failures } = pending;
+        let PendingRecovery { order, failure_count } = pending;
         let is_aborted = |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
         let outcome = tokio::select! {
             biased;
             () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
-            outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failures))) => {
+            outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failure_count))) => {
                 outcome.flatten()
             }
         };
 
-        *failures += 1;
+        *failure_count += 1;
         if let Err(error) = &outcome
-            && *failures < TRIES
+            && *failure_count < TRIES
         {
             tracing::info!(
                 application = %order.application,
@@ -90,7 +90,7 @@ impl Duty for Recoveries {
 }
 
 impl Recoveries {
-    async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
+    async fn recover(&self, order: &OrderRecovery, failure_count: u32) -> io::Result<Backup> {
         let runner = &self.0;
         let key = (order.application, order.service.clone());
         if runner.archive(&key).chain_to(order.to).is_none() {
@@ -100,19 +100,19 @@ impl Recoveries {
                 .map_err(|error| io::Error::other(format!("could not archive the log up to that time: {error}")))?;
         }
 
-        let dump = runner.replay(order, failures as usize).await?;
+        let dump = runner.replay(order, failure_count as usize).await?;
         runner.store_file(&key, dump, order.to).await
     }
 }
 
 impl BackupRunner {
     /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
-    pub(crate) async fn replay(&self, order: &OrderRecovery, failures: usize) -> io::Result<Content> {
+    pub(crate) async fn replay(&self, order: &OrderRecovery, failure_count: usize) -> io::Result<Content> {
         let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
             io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")
         })?;
 
-        let (excluded_nodes, task) = self.context.read(|state| plan(state, order, &chain, failures))?;
+        let (excluded_nodes, task) = self.context.read(|state| plan(state, order, &chain, failure_count))?;
 
         let input_failure = InputFailure::default();
         let input =
@@ -128,13 +128,13 @@ fn plan(
     state: &State,
     order: &OrderRecovery,
     chain: &Chain,
-    failures: usize,
+    failure_count: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
     let (tools, capable_nodes) = match state.postgres_toolchain(order.application, &order.service, chain.major) {
         Some((tool, nodes)) => (vec![tool], nodes),
         None => (Vec::new(), state.replay_nodes(order, chain.major)),
     };
-    let chosen_node = capable_nodes.iter().cycle().nth(failures).ok_or_else(|| {
+    let chosen_node = capable_nodes.iter().cycle().nth(failure_count).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one",
             chain.major

@@ -44,12 +44,12 @@ use crate::auth::sealing::Sealer;
 const WHOLE_FORMAT: u32 = 1;
 /// The format of an archive without packages. It is the newest format that this version of `pm` reads.
 const FORMAT: u32 = 2;
-const INDEX: &str = "cluster.json";
-const STATE: &str = "state";
-const PACKAGES: &str = "packages/";
-const MISSING: &str = "missing.json";
+const INDEX_FILE: &str = "cluster.json";
+const STATE_FILE: &str = "state";
+const PACKAGES_DIRECTORY: &str = "packages/";
+const MISSING_PACKAGES_FILE: &str = "missing.json";
 /// The name under which the authority's key is sealed.
-const KEY: &str = "PM_AUTHORITY";
+const AUTHORITY_SEAL_NAME: &str = "PM_AUTHORITY";
 
 /// The first file of a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ pub(crate) enum AuthorityKey {
 /// Locks the authority's key with a passphrase. Blocks.
 pub(crate) fn lock(authority: &Authority, passphrase: &Secret) -> io::Result<LockedKey> {
     let salt = random_key().ok_or_else(|| io::Error::other("could not generate a salt"))?;
-    let key = sealer_of(passphrase, &salt)?.seal(KEY, &authority.key_pem());
+    let key = sealer_of(passphrase, &salt)?.seal(AUTHORITY_SEAL_NAME, &authority.key_pem());
     Ok(LockedKey { salt, key })
 }
 
@@ -107,7 +107,7 @@ fn archive_object(cluster: &str, at: Timestamp) -> String {
 }
 
 fn package_object(cluster: &str, digest: &Digest) -> String {
-    format!("{}/{PACKAGES}{digest}", folder(cluster))
+    format!("{}/{PACKAGES_DIRECTORY}{digest}", folder(cluster))
 }
 
 /// True for the name of an archive, as opposed to the name of a package.

@@ -24,7 +24,7 @@ use crate::services::{SideDatabase, Transfer};
 
 /// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted test
 /// has left. No order has this number.
-const NUMBER: u64 = 0;
+const TEST_LOAD_NUMBER: u64 = 0;
 /// The time between two looks for backups to test.
 const POLL_DELAY: Duration = Duration::from_secs(5);
 /// A failure only counts if it happens twice, because an import or a restart of the server can disturb a test.
@@ -97,11 +97,11 @@ impl BackupRunner {
         let outcome = tokio::select! {
             biased;
             () = replica.wait_for(must_give_way) => None,
-            outcome = self.test(due, &transfer) => Some(outcome),
+            outcome = self.load_and_count(due, &transfer) => Some(outcome),
         };
         let took = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
 
-        if let Err(error) = transfer.discard(SideDatabase::Loaded(NUMBER)).await {
+        if let Err(error) = transfer.discard(SideDatabase::Loaded(TEST_LOAD_NUMBER)).await {
             tracing::info!(
                 %application,
                 %service,
@@ -146,11 +146,11 @@ impl BackupRunner {
     }
 
     /// Loads the backup, and returns what the client has counted.
-    async fn test(&self, test: &DueTest, transfer: &Transfer) -> io::Result<Option<String>> {
+    async fn load_and_count(&self, test: &DueTest, transfer: &Transfer) -> io::Result<Option<String>> {
         let due = DueOrder {
             application: test.application,
             service: test.service.clone(),
-            order: BackupOrder::backup(NUMBER),
+            order: BackupOrder::backup(TEST_LOAD_NUMBER),
         };
         let attempt = Attempt { due: &due, tried: &mut Vec::new() };
         if !transfer.has_client() {

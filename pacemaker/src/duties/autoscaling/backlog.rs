@@ -5,7 +5,7 @@ use pacemaker_client::{Connections, Waker};
 use pacemaker_core::applications::autoscale::{BacklogSource, ScaledType};
 use tokio::time::timeout;
 
-use super::INTERVAL;
+use super::DECISION_INTERVAL;
 
 /// The longest response of a `url`: a number, and perhaps a line ending.
 const NUMBER_MAX_BYTES: usize = 32;
@@ -17,7 +17,7 @@ pub(super) enum BacklogError {
     NoInstance,
     #[error("the connection failed")]
     Connection,
-    #[error("there was no response within {} seconds", INTERVAL.as_secs())]
+    #[error("there was no response within {} seconds", DECISION_INTERVAL.as_secs())]
     Timeout,
     #[error("the response was {0}")]
     Status(http::StatusCode),
@@ -56,7 +56,7 @@ pub(super) async fn query(scaled: &ScaledType, waker: &Waker) -> Result<Option<u
         }
         get_number(format!("http://{}{path}", backend.address), hostname).await
     };
-    timeout(INTERVAL, request).await.unwrap_or(Err(BacklogError::Timeout)).map(Some)
+    timeout(DECISION_INTERVAL, request).await.unwrap_or(Err(BacklogError::Timeout)).map(Some)
 }
 
 async fn get_number(url: String, host: &str) -> Result<u64, BacklogError> {

@@ -22,7 +22,7 @@ use super::http::Http;
 use super::pem::{self, ParsedCertificate, PemError};
 
 /// How long an authority may take to check and to sign: some put requests into a queue.
-const TIMEOUT: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
+const POLLING_POLICY: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
 
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +139,7 @@ pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'stati
 }
 
 /// Orders a certificate. Naming the certificate that it replaces can exempt the order from rate limits.
-async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
+async fn place_order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
     let identifiers = [Identifier::Dns(name.to_owned())];
     if let Some(id) = replaces.and_then(certificate_id) {
         match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await.map_err(AcmeError::from) {
@@ -161,10 +161,10 @@ pub(super) async fn obtain(
     replaces: Option<&str>,
     dns: Option<&DnsEditor>,
 ) -> Result<ParsedCertificate, AcmeError> {
-    let mut order = order(account, name, replaces).await?;
+    let mut order = place_order(account, name, replaces).await?;
     let mut record = None;
     let validated = match start_challenge(&mut order, name, dns, &mut record).await {
-        Ok(()) => order.poll_ready(&TIMEOUT).await.map_err(AcmeError::from),
+        Ok(()) => order.poll_ready(&POLLING_POLICY).await.map_err(AcmeError::from),
         Err(error) => Err(error),
     };
 
@@ -172,7 +172,7 @@ pub(super) async fn obtain(
         dns.remove(&record).await;
     }
     if validated? != OrderStatus::Ready {
-        return Err(refusal(&mut order).await?);
+        return Err(fetch_refusal_reason(&mut order).await?);
     }
 
     let key = KeyPair::generate()?;
@@ -180,7 +180,7 @@ pub(super) async fn obtain(
     parameters.distinguished_name = DistinguishedName::new();
     let request = parameters.serialize_request(&key)?;
     order.finalize_csr(request.der()).await?;
-    let chain = order.poll_certificate(&TIMEOUT).await?;
+    let chain = order.poll_certificate(&POLLING_POLICY).await?;
     Ok(pem::read(&chain, &key.serialize_pem())?)
 }
 
@@ -214,7 +214,7 @@ async fn start_challenge(
 }
 
 /// Why the authority refused.
-async fn refusal(order: &mut Order) -> Result<AcmeError, AcmeError> {
+async fn fetch_refusal_reason(order: &mut Order) -> Result<AcmeError, AcmeError> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;

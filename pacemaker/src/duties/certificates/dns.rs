@@ -32,9 +32,9 @@ use crate::context::ClusterContext;
 use crate::hook;
 
 /// The name under which the secret of a provider is sealed.
-pub(crate) const SECRET: &str = "PM_DNS";
+pub(crate) const DNS_SEAL_NAME: &str = "PM_DNS";
 /// How long resolvers may keep a record, in seconds: the least that all providers accept.
-const TTL: u32 = 60;
+const RECORD_TTL_SECONDS: u32 = 60;
 /// The longest wait for one response.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -114,7 +114,7 @@ impl DnsEditor {
         Ok(())
     }
 
-    /// Removes a record. It does no harm if it stays.
+    /// Removes a record. A record that cannot be removed does no harm.
     pub(super) async fn remove(&self, record: &Record) {
         if let Err(error) = self.change(Change::Remove, record).await {
             tracing::warn!(name = record.name, %error, "could not remove a DNS record");
@@ -146,7 +146,7 @@ pub(crate) struct Zone {
 
 impl Zone {
     pub(crate) fn open(name: &str, zone: &DnsZone, sealer: &Sealer) -> io::Result<Self> {
-        let secret = sealer.open(SECRET, &zone.secret.0);
+        let secret = sealer.open(DNS_SEAL_NAME, &zone.secret.0);
         let client = node::http::builder().timeout(TIMEOUT).build();
         Ok(Self {
             name: name.to_owned(),
@@ -201,7 +201,7 @@ impl Zone {
     }
 }
 
-/// A provider's refusal, in its own words if it has any.
+/// The error for a provider's refusal, with the provider's message if there is one.
 fn refusal(status: StatusCode, message: &Value) -> io::Error {
     match message.as_str() {
         Some(message) => io::Error::other(message),

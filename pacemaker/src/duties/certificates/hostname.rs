@@ -19,18 +19,18 @@ use super::dns::DnsEditor;
 use super::http::Http;
 use super::lookup::{LookupResult, Resolution, resolve};
 use super::pem::ParsedCertificate;
-use super::sealed::{KEY, seal_certificate};
-use super::{ACCOUNT, CertificateIssuer, acme, limits, own};
+use super::sealed::{KEY_SEAL_NAME, seal_certificate};
+use super::{ACCOUNT_SEAL_NAME, CertificateIssuer, acme, limits, own};
 
 /// The pauses after each refusal, in minutes. Not a `Backoff`: doubling from a minute would exceed the five failures of
 /// a name per hour that Let's Encrypt allows.
-const DELAYS: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
+const RETRY_DELAY_MINUTES: [u64; 5] = [1, 15, 60, 6 * 60, 12 * 60];
 /// The shortest pause for a certificate that expires soon.
 const DELAY_MIN: Span = Span::seconds(15 * 60);
 /// The pause if an authority cannot be reached, or has a problem of its own.
 const OUTAGE_DELAY: Span = Span::seconds(5 * 60);
 /// The longest time for the authority and the DNS together.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const ISSUANCE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Why a hostname got no certificate.
 struct IssueFailure {
@@ -185,7 +185,7 @@ impl CertificateIssuer {
         let name = &due.name;
         let signed = match authority {
             Authority::Own(own) => self.sign(own, name),
-            Authority::Acme(acme) => match timeout(TIMEOUT, self.order_from_acme(acme, name, status)).await {
+            Authority::Acme(acme) => match timeout(ISSUANCE_TIMEOUT, self.order_from_acme(acme, name, status)).await {
                 Ok(signed) => signed,
                 Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
             },
@@ -243,7 +243,7 @@ impl CertificateIssuer {
         });
         if is_due_again {
             let delay = Span(until.since(from).0 / 8);
-            let longest = Span::seconds(60 * DELAYS[DELAYS.len() - 1]);
+            let longest = Span::seconds(60 * RETRY_DELAY_MINUTES[RETRY_DELAY_MINUTES.len() - 1]);
             return Err(IssueFailure {
                 cause: format!(
                     "its new certificate expires at {until}, but this machine's clock says {now}: check the clock"
@@ -256,7 +256,7 @@ impl CertificateIssuer {
     }
 
     fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<ParsedCertificate, IssueFailure> {
-        let key = self.context.sealer.open(KEY, &authority.key.0).map_err(|error| error.to_string())?;
+        let key = self.context.sealer.open(KEY_SEAL_NAME, &authority.key.0).map_err(|error| error.to_string())?;
         let names = self.own_names(name);
         own::sign(&authority.certificate, &key, &names, wall_clock()).map_err(|error| error.to_string().into())
     }
@@ -265,7 +265,7 @@ impl CertificateIssuer {
     pub(super) fn access(&self, acme: &Acme) -> Result<(Http, Secret), String> {
         let account = acme.account.as_ref().ok_or("the cluster has no account at the authority")?;
         let credentials =
-            self.context.sealer.open(ACCOUNT, &account.credentials.0).map_err(|error| error.to_string())?;
+            self.context.sealer.open(ACCOUNT_SEAL_NAME, &account.credentials.0).map_err(|error| error.to_string())?;
         let http = Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?;
         Ok((http, Secret::new(credentials)))
     }
@@ -327,7 +327,7 @@ impl CertificateIssuer {
 /// authority is asked more often.
 fn delay_after(failures: u32, remaining: Option<Span>) -> Span {
     let index = usize::try_from(failures).unwrap_or(usize::MAX);
-    let default = Span::seconds(60 * DELAYS[index.min(DELAYS.len() - 1)]);
+    let default = Span::seconds(60 * RETRY_DELAY_MINUTES[index.min(RETRY_DELAY_MINUTES.len() - 1)]);
     remaining.map_or(default, |remaining| default.min(Span(remaining.0 / 8).max(DELAY_MIN)))
 }
 

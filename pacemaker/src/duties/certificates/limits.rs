@@ -7,7 +7,7 @@ use common::time::{Span, Timestamp};
 /// The pause after a rate limit, unless the authority names a pause.
 pub(super) const DELAY: Span = Span::seconds(3 * 3600);
 /// How many domains are refused in a row before the limit is assumed to apply to the account.
-const DOMAINS: usize = 3;
+const REFUSED_DOMAINS_THRESHOLD: usize = 3;
 
 /// Distinguishes the limits of a domain from the limits of the account.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Limits {
             *self = Self { authority: authority.to_owned(), ..Self::default() };
         }
         self.domains.insert(domain(name).to_owned());
-        if self.domains.len() >= DOMAINS {
+        if self.domains.len() >= REFUSED_DOMAINS_THRESHOLD {
             self.domains.clear();
             self.limited_until = until;
         }

@@ -10,7 +10,7 @@ use super::pem::ParsedCertificate;
 use crate::auth::sealing::{OpenError, Sealer};
 
 /// The name under which keys of certificates are sealed.
-pub(super) const KEY: &str = "PM_CERTIFICATE";
+pub(super) const KEY_SEAL_NAME: &str = "PM_CERTIFICATE";
 /// The name under which a customer's key is sealed.
 const EAB_KEY: &str = "PM_ACME_CUSTOMER";
 
@@ -23,7 +23,7 @@ pub(crate) fn seal_certificate(
     KnownCertificate {
         names: certificate.names,
         chain: certificate.chain,
-        key: sealer.seal(KEY, certificate.key.reveal()),
+        key: sealer.seal(KEY_SEAL_NAME, certificate.key.reveal()),
         from: certificate.from,
         until: certificate.until,
         origin: match signer {
@@ -37,7 +37,7 @@ pub(crate) fn seal_certificate(
 
 /// Seals the key of the cluster's own authority.
 pub(crate) fn seal_key(sealer: &Sealer, key: &Secret) -> Sealed {
-    sealer.seal(KEY, key.reveal())
+    sealer.seal(KEY_SEAL_NAME, key.reveal())
 }
 
 /// Seals the key of an authority's customer.
@@ -58,7 +58,7 @@ pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
         Some(Authority::Own(_)) | None => None,
     };
 
-    let open = |(names, certificate): (_, &KnownCertificate)| match sealer.open(KEY, &certificate.key.0) {
+    let open = |(names, certificate): (_, &KnownCertificate)| match sealer.open(KEY_SEAL_NAME, &certificate.key.0) {
         Ok(key) => Some(Certificate { names, chain: certificate.chain.clone(), key: Secret::new(key) }),
         Err(error) => {
             tracing::error!(

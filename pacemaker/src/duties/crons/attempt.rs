@@ -39,7 +39,7 @@ pub(super) const NOT_SENT: &str = "not sent: the pacemaker was stopped or depose
 /// The most redirects in one attempt: some add a slash to a path, or look up a session.
 const REDIRECTS_MAX: usize = 5;
 
-/// What an attempt needs besides its target; clones share it.
+/// The dependencies of an attempt, apart from its target. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct CronCaller {
     pub(super) wall: WallClock,
@@ -112,7 +112,7 @@ pub(super) struct AttemptResult {
     pub(super) stopped: Option<Interruption>,
 }
 
-/// What is known about a running attempt.
+/// The progress of a running attempt.
 #[derive(Debug)]
 pub(super) struct AttemptProgress {
     instance: Option<InstanceId>,

@@ -116,7 +116,7 @@ impl CronCaller {
             report_ready.send(()).ok();
             released_input.await.map_err(io::Error::other)
         });
-        let input = Body::wrap_stream(held_back.chain(until(start.finished.clone())));
+        let input = Body::wrap_stream(held_back.chain(empty_stream_until(start.finished.clone())));
 
         let request = async { self.one_offs.start(node, input).await.map_err(StartFailure::Node) };
         let gate = async {
@@ -154,7 +154,7 @@ fn with_variables(mut assigned: AssignedInstance, call: &CronCall) -> AssignedIn
 }
 
 /// An empty stream that ends with the token.
-fn until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
+fn empty_stream_until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::once(finished.cancelled_owned()).filter_map(|()| async { None })
 }
 

@@ -16,7 +16,7 @@ use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop};
 use super::reports::{PendingReport, Reporter};
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
-/// The most current attempts, each of which takes some hundred bytes to some ten kilobytes.
+/// The limit on concurrent attempts. Each attempt takes from hundreds of bytes to tens of kilobytes.
 pub(super) const TOTAL_MAX: usize = 4_096;
 /// This many attempts are allowed even if the limit of open files is low.
 const TOTAL_MIN: u64 = 16;

@@ -13,15 +13,15 @@ use http_body_util::Empty;
 use pacemaker_core::crons::BasicCredentials;
 
 /// The number of the run, which is the same for all its attempts.
-const RUN: HeaderName = HeaderName::from_static("pm-cron-run");
+const RUN_HEADER: HeaderName = HeaderName::from_static("pm-cron-run");
 /// The slot, in RFC 3339.
-const SCHEDULED: HeaderName = HeaderName::from_static("pm-cron-scheduled");
+const SCHEDULED_HEADER: HeaderName = HeaderName::from_static("pm-cron-scheduled");
 /// The number of the attempt, from 1.
-const ATTEMPT: HeaderName = HeaderName::from_static("pm-cron-attempt");
+const ATTEMPT_HEADER: HeaderName = HeaderName::from_static("pm-cron-attempt");
 /// See [`signature`].
-const SIGNATURE: HeaderName = HeaderName::from_static("pm-cron-signature");
+const SIGNATURE_HEADER: HeaderName = HeaderName::from_static("pm-cron-signature");
 /// Tells an application at first glance that this is a cron.
-const AGENT: HeaderValue = HeaderValue::from_static("paasmaker-cron/1");
+const CRON_USER_AGENT: HeaderValue = HeaderValue::from_static("paasmaker-cron/1");
 
 /// What all requests of one attempt have in common.
 #[derive(Clone, Debug)]
@@ -49,16 +49,16 @@ pub(super) fn build(
         .method(method)
         .uri(uri)
         .header(HOST, &origin.host)
-        .header(USER_AGENT, AGENT)
+        .header(USER_AGENT, CRON_USER_AGENT)
         .header(ACCEPT, HeaderValue::from_static("*/*"))
         .header(CONNECTION, HeaderValue::from_static("close"))
-        .header(RUN, origin.run.0)
-        .header(SCHEDULED, origin.scheduled.to_string())
-        .header(ATTEMPT, origin.attempt);
+        .header(RUN_HEADER, origin.run.0)
+        .header(SCHEDULED_HEADER, origin.scheduled.to_string())
+        .header(ATTEMPT_HEADER, origin.attempt);
 
     if let Some(key) = &origin.key {
         let signature = signature(key.reveal(), origin, RequestLine { method, uri }, now);
-        request = request.header(SIGNATURE, signature);
+        request = request.header(SIGNATURE_HEADER, signature);
     }
     if !matches!(*method, Method::GET | Method::HEAD) {
         request = request.header(CONTENT_LENGTH, 0);

@@ -28,18 +28,18 @@ const LOOKS_PER_MINUTE: u64 = 12;
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The length of a step of the statistics, in seconds.
-const STEP: u64 = 5;
+const STEP_SECONDS: u64 = 5;
 /// Numbers of steps, which are counted back from the newest step.
 const LAST_STEP: u64 = 1;
-const LAST_TEN_SECONDS: u64 = 10 / STEP;
-const LAST_HALF_MINUTE: u64 = 30 / STEP;
+const LAST_TEN_SECONDS: u64 = 10 / STEP_SECONDS;
+const LAST_HALF_MINUTE: u64 = 30 / STEP_SECONDS;
 const ALL_STEPS: u64 = u64::MAX;
 
 /// The time in which a new release may have errors, because its caches and pools are empty.
 const WARM_UP: Span = Span::seconds(10);
 
 fn subjects(seconds: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> StatisticsRequest {
-    StatisticsRequest { window: Window::recent(seconds, STEP, wall_clock()), by: Some(by), application }
+    StatisticsRequest { window: Window::recent(seconds, STEP_SECONDS, wall_clock()), by: Some(by), application }
 }
 
 /// The sum of the last `count` steps.
@@ -143,7 +143,7 @@ impl Duty for ReleaseWatches {
         let was_better = self.0.is_baseline_better(id).await;
         // The second look sees whether the errors continue while the old release works. The pause also spares the old
         // release.
-        host::delay(Duration::from_secs(STEP + 2)).await;
+        host::delay(Duration::from_secs(STEP_SECONDS + 2)).await;
         if was_better
             && let Some(reason) = self.compare(id, watch).await
             && self.0.is_baseline_better(id).await

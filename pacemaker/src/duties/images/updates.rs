@@ -20,7 +20,7 @@ use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 
 /// The time between two checks without a webhook.
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The delays after failed checks.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5 * 60), Duration::from_secs(3600));
@@ -48,15 +48,15 @@ pub(crate) struct ImageUpdates {
 struct LastCheck {
     at: Instant,
     /// The number of consecutive failed checks.
-    failures: u32,
+    failure_count: u32,
     reason: Option<String>,
 }
 
 impl LastCheck {
     fn is_stale(&self) -> bool {
-        let delay = match self.failures {
-            0 => DAY,
-            failures => RETRY_BACKOFF.wait_after(failures),
+        let delay = match self.failure_count {
+            0 => CHECK_INTERVAL,
+            failure_count => RETRY_BACKOFF.wait_after(failure_count),
         };
         self.at.elapsed() >= delay
     }
@@ -149,13 +149,13 @@ impl ImageUpdates {
         tracked_applications(state)
             .into_iter()
             .filter_map(|id| {
-                let (failures, reason) = match checks.get(&id) {
-                    Some(check) => (check.failures, check.reason.as_deref()?),
+                let (failure_count, reason) = match checks.get(&id) {
+                    Some(check) => (check.failure_count, check.reason.as_deref()?),
                     None => (0, "The last check failed."),
                 };
                 let alert = state.image_update_alert(id, reason)?;
                 let is_reported = incidents.contains_key(&alert.notification.cause);
-                (is_reported || failures >= FAILURES_THRESHOLD).then_some(alert)
+                (is_reported || failure_count >= FAILURES_THRESHOLD).then_some(alert)
             })
             .collect()
     }
@@ -171,13 +171,13 @@ impl ImageUpdates {
     async fn check(&self, application: ApplicationId) {
         let reason = Box::pin(self.update(application)).await.err();
         let mut checks = self.checks.lock();
-        let failures = if let Some(reason) = &reason {
+        let failure_count = if let Some(reason) = &reason {
             tracing::warn!(%application, reason, "could not update the images of an application");
-            checks.get(&application).map_or(1, |last| last.failures.saturating_add(1))
+            checks.get(&application).map_or(1, |last| last.failure_count.saturating_add(1))
         } else {
             0
         };
-        let check = LastCheck { at: Instant::now(), failures, reason };
+        let check = LastCheck { at: Instant::now(), failure_count, reason };
         checks.insert(application, check);
     }
 
@@ -237,7 +237,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_image_check_is_repeated_within_an_hour() {
-        let checks = [0, 1, 100].map(|failures| LastCheck { at: Instant::now(), failures, reason: None });
+        let checks = [0, 1, 100].map(|failure_count| LastCheck { at: Instant::now(), failure_count, reason: None });
 
         tokio::time::advance(Duration::from_secs(3600)).await;
 

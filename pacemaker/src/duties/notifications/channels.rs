@@ -22,7 +22,7 @@ pub(crate) use self::email::{MAIL_PASSWORD, check_mail_server};
 use crate::auth::sealing::Sealer;
 
 /// The name under which the address of a channel is sealed.
-pub(crate) const ADDRESS: &str = "PM_CHANNEL";
+pub(crate) const CHANNEL_SEAL_NAME: &str = "PM_CHANNEL";
 /// The longest address. The URL of a workflow of Teams has about 300 characters.
 const ADDRESS_MAX_BYTES: usize = 2_000;
 
@@ -36,7 +36,7 @@ pub(crate) struct Sender {
 impl Sender {
     /// Sends a message, and waits until the receiver has accepted it. The error is for people, and has no secrets.
     pub(crate) async fn send(&self, to: &Subscription, delivery: &Delivery, timeout: Duration) -> Result<(), String> {
-        let address = self.sealer.open(ADDRESS, &to.address.0).map_err(|error| error.to_string())?;
+        let address = self.sealer.open(CHANNEL_SEAL_NAME, &to.address.0).map_err(|error| error.to_string())?;
         let cluster = self.replica.read(|state| state.cluster().map(|cluster| cluster.id.to_owned()));
         // The ID is the same in every attempt, so that a receiver can recognize a repetition.
         let id = format!("{}.{}.{}", delivery.number, delivery.at.0, cluster.unwrap_or_default());

@@ -16,7 +16,7 @@ use pacemaker_raft::Proposer;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::channels::{ADDRESS, Sender, call};
+use super::channels::{CHANNEL_SEAL_NAME, Sender, call};
 use super::watching::SETTLED_TTLS;
 use crate::duties::runner::{AttemptOutcome, Duty};
 
@@ -65,7 +65,7 @@ impl Duty for OutageMonitor {
 impl Sender {
     /// Calls the monitor once.
     pub(crate) async fn send_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), String> {
-        let address = self.sealer.open(ADDRESS, &heartbeat.address.0).map_err(|error| error.to_string())?;
+        let address = self.sealer.open(CHANNEL_SEAL_NAME, &heartbeat.address.0).map_err(|error| error.to_string())?;
         call(&address, |client, url| client.get(url.clone()).timeout(TIMEOUT)).await
     }
 }

@@ -94,7 +94,7 @@ impl Duty for OutdatedPreviews {
             return AttemptOutcome::Done;
         };
         let define = self.0.context.read(|state| state.define_preview(original, &workspace));
-        let Err(error) = self.0.complete(define).await else {
+        let Err(error) = self.0.propose_and_wait(define).await else {
             return AttemptOutcome::Done;
         };
         tracing::warn!(%workspace, %error, "could not update a preview: trying again");
@@ -152,11 +152,11 @@ impl Repositories {
             return Ok(());
         }
 
-        self.complete(self.context.read(|state| state.define_preview(original, stub))).await
+        self.propose_and_wait(self.context.read(|state| state.define_preview(original, stub))).await
     }
 
     /// Proposes a definition, and waits for its job.
-    async fn complete(&self, define: Result<Define, Rejection>) -> Result<(), RetryReason> {
+    async fn propose_and_wait(&self, define: Result<Define, Rejection>) -> Result<(), RetryReason> {
         let define = define.map_err(|refusal| RetryReason::Failed(refusal.message))?;
         let pacemaker_core::command::Outcome::Job { job, .. } = self.propose(Command::Define(define)).await? else {
             return Ok(());

@@ -26,9 +26,9 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::nodes::task::DelegatedTask;
 
 /// The time between two polls. Unless a commit is held, a poll uses git and at most one request to the forge's API.
-const POLL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
+const POLL_INTERVAL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
 /// The time between two looks at checks that are running.
-const CHECKS: Interval = Interval::new("repository_checks", Duration::from_secs(30));
+const RUNNING_CHECKS_INTERVAL: Interval = Interval::new("repository_checks", Duration::from_secs(30));
 /// The time limit of a task. Whoever connects a repository waits for one or two tasks.
 const TASK_TIMEOUT: Duration = Duration::from_secs(40);
 /// The longest pause that a forge can demand. The limits of forges count by the hour.
@@ -57,7 +57,7 @@ impl RepositoryWatches {
     }
 
     /// Looks at a repository and records the result. Returns the least time until the next look.
-    async fn look(&self, id: ApplicationId, began: Generation) -> Duration {
+    async fn poll_repository(&self, id: ApplicationId, began: Generation) -> Duration {
         let context = &self.repositories.context;
         let Some(repository) = context.read(|state| state.repository(id).ok().cloned()) else {
             return Duration::ZERO;
@@ -67,10 +67,10 @@ impl RepositoryWatches {
         let look = FinishedLook {
             began,
             result: self.repositories.ask_forge(id, &repository, action).await,
-            least_wait: Span::seconds(CHECKS.get().as_secs()),
+            least_wait: Span::seconds(RUNNING_CHECKS_INTERVAL.get().as_secs()),
         };
 
-        let mut default_pause = if look.result.error.is_none() { Duration::ZERO } else { CHECKS.get() };
+        let mut default_pause = if look.result.error.is_none() { Duration::ZERO } else { RUNNING_CHECKS_INTERVAL.get() };
         let now = context.replica.now();
         if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
@@ -80,7 +80,7 @@ impl RepositoryWatches {
                 %error,
                 "could not record a look at a repository: the next one follows"
             );
-            default_pause = CHECKS.get();
+            default_pause = RUNNING_CHECKS_INTERVAL.get();
         }
 
         look.result.retry_after.map_or(default_pause, Duration::from_secs).min(PAUSE_MAX)
@@ -93,17 +93,17 @@ fn interval(watch: &Watch, last: &LastLook) -> Option<Duration> {
         return Some(Duration::ZERO);
     }
     if watch.failing.is_some() {
-        return Some(POLL.get());
+        return Some(POLL_INTERVAL.get());
     }
     if watch.is_asked {
         return Some(Duration::ZERO);
     }
 
     match watch.head.as_ref().map(|head| &head.verdict) {
-        Some(Verdict::Wait(_)) => Some(CHECKS.get()),
+        Some(Verdict::Wait(_)) => Some(RUNNING_CHECKS_INTERVAL.get()),
         // A check may be repeated.
-        Some(Verdict::Failed(_) | Verdict::TimedOut(_) | Verdict::Unchecked) => Some(POLL.get()),
-        Some(Verdict::Deploy | Verdict::Earlier) | None => watch.polls.then(|| POLL.get()),
+        Some(Verdict::Failed(_) | Verdict::TimedOut(_) | Verdict::Unchecked) => Some(POLL_INTERVAL.get()),
+        Some(Verdict::Deploy | Verdict::Earlier) | None => watch.polls.then(|| POLL_INTERVAL.get()),
     }
 }
 
@@ -135,7 +135,7 @@ impl Duty for RepositoryWatches {
 
     async fn attempt(&self, id: &mut ApplicationId) -> AttemptOutcome {
         let began = self.repositories.context.read(State::applied);
-        let pause = self.look(*id, began).await;
+        let pause = self.poll_repository(*id, began).await;
         let at = Instant::now();
         self.looks.lock().insert(*id, LastLook { at, pause, began });
         AttemptOutcome::Done

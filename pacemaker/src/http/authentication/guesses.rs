@@ -39,7 +39,7 @@ const CODE_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The most counts that are kept, which take some megabytes. Beyond that, the oldest tenth is forgotten.
 const ENTRIES_MAX: usize = 20_000;
 
-/// What wrong attempts are counted for.
+/// The key under which wrong attempts are counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
     /// A user, from all addresses.
@@ -233,8 +233,8 @@ fn wait_after(failures: u32, free_attempts: u32, max_delay: Duration) -> Duratio
 mod tests {
     use super::*;
 
-    const OFFICE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 1)));
-    const ELSEWHERE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 2)));
+    const OFFICE_ADDRESS: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 1)));
+    const OTHER_ADDRESS: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(198, 18, 0, 2)));
 
     fn name(text: &str) -> UserName {
         text.parse().unwrap()
@@ -250,18 +250,18 @@ mod tests {
         let mut now = start;
         let mut allowed = 0;
         while now < start + RETENTION {
-            allowed += u32::from(throttle.take_at(&ada, OFFICE, now).is_none());
+            allowed += u32::from(throttle.take_at(&ada, OFFICE_ADDRESS, now).is_none());
             now += second;
         }
         assert!((60..75).contains(&allowed), "{allowed} attempts in an hour");
 
-        assert_eq!(throttle.take_at(&ada, ELSEWHERE, now), None);
-        throttle.refund(&ada, ELSEWHERE);
+        assert_eq!(throttle.take_at(&ada, OTHER_ADDRESS, now), None);
+        throttle.refund(&ada, OTHER_ADDRESS);
         for _ in 0..FREE_ATTEMPTS {
-            assert_eq!(throttle.take_at(&ada, ELSEWHERE, now), None);
+            assert_eq!(throttle.take_at(&ada, OTHER_ADDRESS, now), None);
         }
-        assert!(throttle.take_at(&ada, ELSEWHERE, now).is_some());
-        assert_eq!(throttle.take_at(&ada, ELSEWHERE, now + RETENTION), None);
+        assert!(throttle.take_at(&ada, OTHER_ADDRESS, now).is_some());
+        assert_eq!(throttle.take_at(&ada, OTHER_ADDRESS, now + RETENTION), None);
     }
 
     #[test]
@@ -275,9 +275,9 @@ mod tests {
             assert_eq!(throttle.take_at(&ada, address, now), None);
         }
 
-        assert_eq!(throttle.take_at(&ada, OFFICE, now), None);
-        assert!(throttle.take_at(&ada, OFFICE, now).is_some());
-        assert_eq!(throttle.take_at(&name("omar"), OFFICE, now), None);
+        assert_eq!(throttle.take_at(&ada, OFFICE_ADDRESS, now), None);
+        assert!(throttle.take_at(&ada, OFFICE_ADDRESS, now).is_some());
+        assert_eq!(throttle.take_at(&name("omar"), OFFICE_ADDRESS, now), None);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use common::id::WorkspaceStub;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 
-/// What a request is about.
+/// The resource that a request refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
     /// The cluster as a whole.

@@ -27,7 +27,7 @@ pub(crate) async fn until_revoked(
 ) -> Response {
     let response = tokio::select! {
         response = handler => response,
-        failure = revocation(Arc::clone(replica), caller.clone()) => return failure.into_response(),
+        failure = wait_for_revocation(Arc::clone(replica), caller.clone()) => return failure.into_response(),
     };
 
     if response.body().size_hint().exact().is_some() {
@@ -35,7 +35,7 @@ pub(crate) async fn until_revoked(
     }
 
     response.map(|body| {
-        let revocation = Box::pin(revocation(Arc::clone(replica), caller.clone()));
+        let revocation = Box::pin(wait_for_revocation(Arc::clone(replica), caller.clone()));
         let initial = Some((body.into_data_stream(), revocation));
         let parts = stream::unfold(initial, |remaining| async move {
             let (mut data, mut revocation) = remaining?;
@@ -55,7 +55,7 @@ pub(crate) async fn until_revoked(
 }
 
 /// Resolves when the caller's rights have ended.
-async fn revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
+async fn wait_for_revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
     let mut interval = host::aligned_ticker(POLL_INTERVAL);
     loop {
         interval.tick().await;

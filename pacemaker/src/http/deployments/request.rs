@@ -87,7 +87,7 @@ impl Submission {
                 observation: project.observation,
                 is_observed_by_caller: false,
             },
-            plan: masked(project.plan, project.settings.iter().chain(&project.imports)),
+            plan: mask_secrets(project.plan, project.settings.iter().chain(&project.imports)),
             confirms: body.confirms,
         })
     }
@@ -187,7 +187,7 @@ fn seal_setting(api: &Api, change: &SettingChange) -> ApiResult<NewSetting> {
 }
 
 /// Masks the values of secret settings in the plan, because a command in the project's files may contain them too.
-fn masked<'a>(mut plan: Vec<PlanItem>, settings: impl Iterator<Item = &'a SettingChange>) -> Vec<PlanItem> {
+fn mask_secrets<'a>(mut plan: Vec<PlanItem>, settings: impl Iterator<Item = &'a SettingChange>) -> Vec<PlanItem> {
     plan.truncate(PLAN_ITEMS_MAX);
 
     let secrets = settings

@@ -17,7 +17,7 @@ use pacemaker_core::node_reports::NodeReports;
 use crate::consensus::membership::RemoveError;
 use crate::http::Api;
 use crate::http::cluster::removal_failure;
-use crate::http::endpoint::{Call, Route, typed};
+use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 use crate::http::protocol::protocol_of;
@@ -27,12 +27,12 @@ const SILENT_AFTER: Span = Span(3 * REPORT_INTERVAL.0);
 
 pub(super) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&VIEW, view),
-        typed(&DELETE, remove),
-        typed(&READMIT, readmit),
-        typed(&DRAIN, drain),
-        typed(&UNDRAIN, undrain),
-        typed(&SHUTDOWN, shutdown),
+        typed_route(&VIEW, view),
+        typed_route(&DELETE, remove),
+        typed_route(&READMIT, readmit),
+        typed_route(&DRAIN, drain),
+        typed_route(&UNDRAIN, undrain),
+        typed_route(&SHUTDOWN, shutdown),
     ]
 }
 

@@ -96,7 +96,7 @@ fn released_api_is_still_supported() {
     for released in testing::Released::ALL {
         let old = serde_json::from_str(&released.text("openapi.json").unwrap()).unwrap();
         let mut comparison = Comparison { old: &old, new: &DOCUMENT, missing: Vec::new() };
-        comparison.paths();
+        comparison.compare_paths();
         assert_eq!(comparison.missing, [""; 0], "offered by {released:?}");
     }
 }
@@ -116,19 +116,19 @@ enum Direction {
 }
 
 impl Comparison<'_> {
-    fn paths(&mut self) {
+    fn compare_paths(&mut self) {
         for (path, methods) in self.old["paths"].as_object().unwrap() {
             for (method, old) in methods.as_object().unwrap() {
                 let location = format!("{method} {path}");
                 match self.new["paths"][path].get(method) {
-                    Some(new) => self.operation(old, new, &location),
+                    Some(new) => self.compare_operation(old, new, &location),
                     None => self.missing.push(location),
                 }
             }
         }
     }
 
-    fn operation(&mut self, old: &Value, new: &Value, location: &str) {
+    fn compare_operation(&mut self, old: &Value, new: &Value, location: &str) {
         let names = |operation: &Value| -> BTreeSet<String> {
             operation["parameters"]
                 .as_array()
@@ -141,7 +141,7 @@ impl Comparison<'_> {
         for name in names(old).difference(&names(new)) {
             self.missing.push(format!("{location}, {name}"));
         }
-        self.content(&old["requestBody"], &new["requestBody"], Direction::Request, location);
+        self.compare_content(&old["requestBody"], &new["requestBody"], Direction::Request, location);
 
         for (status, response) in old["responses"].as_object().unwrap() {
             let new_response = &new["responses"][status];
@@ -150,23 +150,23 @@ impl Comparison<'_> {
             } else if location.starts_with("head") {
                 // Responses to HEAD have no bodies, whatever the document says.
             } else {
-                self.content(response, new_response, Direction::Answer, &format!("{location}, {status}"));
+                self.compare_content(response, new_response, Direction::Answer, &format!("{location}, {status}"));
             }
         }
     }
 
-    fn content(&mut self, old: &Value, new: &Value, direction: Direction, location: &str) {
+    fn compare_content(&mut self, old: &Value, new: &Value, direction: Direction, location: &str) {
         let old = resolve(self.old, old);
         let new = resolve(self.new, new);
         for (media_type, content) in old["content"].as_object().into_iter().flatten() {
             match new["content"].get(media_type) {
-                Some(new_content) => self.schema((&content["schema"], &new_content["schema"]), direction, location, 0),
+                Some(new_content) => self.compare_schema((&content["schema"], &new_content["schema"]), direction, location, 0),
                 None => self.missing.push(format!("{location}, {media_type}")),
             }
         }
     }
 
-    fn schema(&mut self, (old, new): (&Value, &Value), direction: Direction, location: &str, depth: usize) {
+    fn compare_schema(&mut self, (old, new): (&Value, &Value), direction: Direction, location: &str, depth: usize) {
         /// Deeper than any schema that does not contain itself.
         const DEPTH_MAX: usize = 24;
         let old = resolve(self.old, old);
@@ -195,15 +195,15 @@ impl Comparison<'_> {
         for (name, property) in old["properties"].as_object().into_iter().flatten() {
             let location = format!("{location}.{name}");
             match new["properties"].get(name) {
-                Some(new_property) => self.schema((property, new_property), direction, &location, depth + 1),
+                Some(new_property) => self.compare_schema((property, new_property), direction, &location, depth + 1),
                 None => self.missing.push(location),
             }
         }
         for part in ["items", "additionalProperties"] {
-            self.schema((&old[part], &new[part]), direction, &format!("{location}[]"), depth + 1);
+            self.compare_schema((&old[part], &new[part]), direction, &format!("{location}[]"), depth + 1);
         }
         for (index, choice) in old["anyOf"].as_array().into_iter().flatten().enumerate() {
-            self.schema((choice, &new["anyOf"][index]), direction, location, depth + 1);
+            self.compare_schema((choice, &new["anyOf"][index]), direction, location, depth + 1);
         }
 
         if old["type"] != new["type"] && old.get("type").is_some() {

@@ -42,7 +42,7 @@ pub(crate) struct Guard {
     pub(crate) policy: Policy,
 }
 
-/// What a request needs before it is carried out.
+/// The prerequisites of a request: points to return to, and an approval.
 #[derive(Debug, Default)]
 struct Needs {
     /// The protected applications whose definition or data it may change.
@@ -63,7 +63,7 @@ impl Needs {
     }
 }
 
-/// Passes a request on once it has what it needs.
+/// Passes a request on once its prerequisites are met.
 pub(crate) async fn middleware(
     extract::State(guard): extract::State<Guard>,
     caller: Caller,
@@ -83,7 +83,7 @@ pub(crate) async fn middleware(
 
     let has_json = matches!(guard.endpoint.body, BodyShape::Json(_));
     let (request, body) = GuardedRequest::read(request, guard.endpoint.path, has_json).await?;
-    let needs = match guard.assess(&request, next.clone()).await {
+    let needs = match guard.assess_needs(&request, next.clone()).await {
         Ok(needs) => needs,
         Err(refusal) => return Ok(refusal),
     };
@@ -98,7 +98,7 @@ pub(crate) async fn middleware(
 
 impl Guard {
     /// Finds out what a request needs. The error is the response of a dry run that was refused.
-    async fn assess(&self, request: &GuardedRequest, next: Next) -> Result<Needs, Response> {
+    async fn assess_needs(&self, request: &GuardedRequest, next: Next) -> Result<Needs, Response> {
         let api = &self.api;
         let mut needs = Needs::default();
 

@@ -98,7 +98,7 @@ impl PointMaker<'_> {
             {
                 let wake_at = if self.owns_definition() { deadline.min(next_note) } else { deadline };
                 if timeout_at(wake_at, changes.changed()).await.is_err() && wake_at == deadline {
-                    return Err(pending(&format!("waiting for a backup of `{service}`, as a point to return to")));
+                    return Err(pending_failure(&format!("waiting for a backup of `{service}`, as a point to return to")));
                 }
                 continue;
             }
@@ -166,13 +166,13 @@ pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> Ap
 
     while !makers.iter().all(|maker| maker.plan().is_ready()) {
         if timeout_at(deadline, changes.changed()).await.is_err() {
-            return Err(pending("waiting for backups, as points to return to"));
+            return Err(pending_failure("waiting for backups, as points to return to"));
         }
     }
     Ok(())
 }
 
-fn pending(text: &str) -> Failure {
+fn pending_failure(text: &str) -> Failure {
     let detail = format!("The cluster is {text}. Repeat the request within a minute.");
     Failure::conflict(ProblemCode::ReturnPointPending.as_str(), "The request was not carried out yet.", detail)
         .with_header(RETRY_AFTER, 0)

@@ -29,9 +29,9 @@ use crate::http::extract::Raw;
 use crate::http::runs::first_frame;
 
 /// The members of a body that differ each time the same command is run, and do not change what it does.
-const VOLATILE: [&str; 3] = ["hash", "confirms", "terminal"];
+const VOLATILE_MEMBERS: [&str; 3] = ["hash", "confirms", "terminal"];
 /// The members whose values approvers see, in addition to all switches. Other members may be secret.
-const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point \
+const SHOWN_MEMBERS: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point \
      empty plugin runtime version addresses address hostname port allow remove open close exempt application";
 /// The longest value that is shown.
 const DETAIL_MAX_CHARACTERS: usize = 200;
@@ -41,7 +41,7 @@ const DETAILS_MAX: usize = 50;
 /// The approval that a request has to wait for.
 #[derive(Debug)]
 pub(super) struct NeededApproval {
-    /// What the request is about.
+    /// The scope that the request affects.
     pub(super) scope: Scope,
     /// Why the request needs an approval.
     pub(super) reason: String,
@@ -198,7 +198,7 @@ impl GuardedRequest {
         // A request without a JSON body counts as `null`.
         let mut body: Value = self.body().unwrap_or_default();
         if let Some(members) = body.as_object_mut() {
-            members.retain(|name, _| !VOLATILE.contains(&name.as_str()));
+            members.retain(|name, _| !VOLATILE_MEMBERS.contains(&name.as_str()));
         }
 
         let sender = comparison.map_or_else(|| json!(token), |effects| json!(comparison_id(effects)));
@@ -250,7 +250,7 @@ fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
             }
         }
         Value::Bool(is_on) => details.push(detail(name, &is_on.to_string())),
-        _ if value.is_null() || !SHOWN.split_whitespace().any(|shown| shown == name) => {}
+        _ if value.is_null() || !SHOWN_MEMBERS.split_whitespace().any(|shown| shown == name) => {}
         Value::String(text) => details.push(detail(name, text)),
         other => details.push(detail(name, &other.to_string())),
     }

@@ -15,7 +15,7 @@ use crate::aws::{AwsRequest, texts};
 /// The region for servers that have none.
 pub(crate) const REGION: &str = "us-east-1";
 /// Amazon's clouds, which are separate from each other. The last is the standard cloud.
-const AMAZON: [Cloud; 3] = [
+const AMAZON_CLOUDS: [Cloud; 3] = [
     Cloud {
         regions: "cn-",
         domain: ".amazonaws.com.cn",
@@ -40,9 +40,9 @@ const AMAZON: [Cloud; 3] = [
 ];
 const HTTPS_PORT: u16 = 443;
 /// The XML namespace of S3's documents.
-const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+const XML_NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 /// The version of the IAM interface.
-const VERSION: &str = "2010-05-08";
+const IAM_API_VERSION: &str = "2010-05-08";
 /// How long a server may be silent before it is considered gone.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -53,7 +53,7 @@ struct Cloud {
     regions: &'static str,
     /// The end of its servers' hostnames.
     domain: &'static str,
-    /// Its name in policies, as in `arn:aws:s3:::bucket`.
+    /// The cloud's name in policies, as in `arn:aws:s3:::bucket`.
     resources: &'static str,
     /// The address that creates accounts, and the region for which such requests are signed.
     accounts: &'static str,
@@ -139,8 +139,8 @@ impl Server {
 
     /// Checks whether the server creates accounts.
     pub(crate) async fn check(&self) -> io::Result<()> {
-        self.bucket(Method::GET, "", String::new(), "").await?;
-        self.account("ListUsers", &[("MaxItems", "1")], "").await.map_err(|error| {
+        self.send_bucket_request(Method::GET, "", String::new(), "").await?;
+        self.send_account_request("ListUsers", &[("MaxItems", "1")], "").await.map_err(|error| {
             io::Error::other(format!("the server has buckets, but cannot create accounts: {error}"))
         })?;
         Ok(())
@@ -148,7 +148,7 @@ impl Server {
 
     /// Creates a bucket unless it exists: in us-east-1, creating it again would reset its access control list.
     pub(crate) async fn create_bucket(&self, name: &str) -> io::Result<()> {
-        let exists = self.bucket(Method::HEAD, name, String::new(), "").await.is_ok();
+        let exists = self.send_bucket_request(Method::HEAD, name, String::new(), "").await.is_ok();
         if exists {
             return Ok(());
         }
@@ -157,34 +157,34 @@ impl Server {
             REGION => String::new(),
             region => format!(
                 "<CreateBucketConfiguration \
-                 xmlns=\"{NAMESPACE}\"><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
+                 xmlns=\"{XML_NAMESPACE}\"><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
             ),
         };
-        self.bucket(Method::PUT, name, body, "BucketAlreadyOwnedByYou").await.map(drop)
+        self.send_bucket_request(Method::PUT, name, body, "BucketAlreadyOwnedByYou").await.map(drop)
     }
 
     pub(crate) async fn remove_bucket(&self, name: &str) -> io::Result<()> {
-        self.bucket(Method::DELETE, name, String::new(), "NoSuchBucket").await.map(drop)
+        self.send_bucket_request(Method::DELETE, name, String::new(), "NoSuchBucket").await.map(drop)
     }
 
     pub(crate) async fn create_account(&self, name: &str) -> io::Result<()> {
-        self.account("CreateUser", &[("UserName", name)], "EntityAlreadyExists").await.map(drop)
+        self.send_account_request("CreateUser", &[("UserName", name)], "EntityAlreadyExists").await.map(drop)
     }
 
     /// Gives an account the rights in a policy, and no others.
     pub(crate) async fn allow(&self, name: &str, policy: &str, document: &str) -> io::Result<()> {
         let params = [("UserName", name), ("PolicyName", policy), ("PolicyDocument", document)];
-        self.account("PutUserPolicy", &params, "").await.map(drop)
+        self.send_account_request("PutUserPolicy", &params, "").await.map(drop)
     }
 
     /// The IDs of an account's keys; empty if the account does not exist.
     pub(crate) async fn keys(&self, name: &str) -> io::Result<Vec<String>> {
-        let response = self.account("ListAccessKeys", &[("UserName", name)], "NoSuchEntity").await?;
+        let response = self.send_account_request("ListAccessKeys", &[("UserName", name)], "NoSuchEntity").await?;
         Ok(texts(&response, "AccessKeyId"))
     }
 
     pub(crate) async fn create_key(&self, name: &str) -> io::Result<Key> {
-        let response = self.account("CreateAccessKey", &[("UserName", name)], "").await?;
+        let response = self.send_account_request("CreateAccessKey", &[("UserName", name)], "").await?;
         let text = |element| texts(&response, element).pop();
         let (id, secret) = text("AccessKeyId")
             .zip(text("SecretAccessKey"))
@@ -194,7 +194,7 @@ impl Server {
 
     pub(crate) async fn remove_key(&self, name: &str, id: &str) -> io::Result<()> {
         let params = [("UserName", name), ("AccessKeyId", id)];
-        self.account("DeleteAccessKey", &params, "NoSuchEntity").await.map(drop)
+        self.send_account_request("DeleteAccessKey", &params, "NoSuchEntity").await.map(drop)
     }
 
     /// Deletes an account, if it exists, with its keys and this policy.
@@ -204,11 +204,11 @@ impl Server {
         }
 
         let params = [("UserName", name), ("PolicyName", policy)];
-        self.account("DeleteUserPolicy", &params, "NoSuchEntity").await?;
-        self.account("DeleteUser", &[("UserName", name)], "NoSuchEntity").await.map(drop)
+        self.send_account_request("DeleteUserPolicy", &params, "NoSuchEntity").await?;
+        self.send_account_request("DeleteUser", &[("UserName", name)], "NoSuchEntity").await.map(drop)
     }
 
-    async fn bucket(&self, method: Method, name: &str, body: String, ignored_code: &str) -> io::Result<String> {
+    async fn send_bucket_request(&self, method: Method, name: &str, body: String, ignored_code: &str) -> io::Result<String> {
         let request = AwsRequest {
             service: "s3",
             region: &self.region,
@@ -220,12 +220,12 @@ impl Server {
         self.send(request).await
     }
 
-    async fn account(&self, action: &str, parameters: &[(&str, &str)], ignored_code: &str) -> io::Result<String> {
+    async fn send_account_request(&self, action: &str, parameters: &[(&str, &str)], ignored_code: &str) -> io::Result<String> {
         let (url, region) = match self.cloud {
             Some(cloud) => (cloud.accounts, cloud.accounts_region),
             None => (&*self.endpoint, &*self.region),
         };
-        let common_params = [("Action", action), ("Version", VERSION)];
+        let common_params = [("Action", action), ("Version", IAM_API_VERSION)];
         let form = Url::parse_with_params(url, common_params.iter().chain(parameters)).map_err(io::Error::other)?;
 
         let request = AwsRequest {
@@ -246,7 +246,7 @@ impl Server {
 
 /// The region in a hostname and its cloud: `eu-central-1` for `s3.eu-central-1.amazonaws.com`.
 fn region(host: &str) -> (Option<&'static Cloud>, &str) {
-    let cloud_and_region = AMAZON.iter().find_map(|cloud| {
+    let cloud_and_region = AMAZON_CLOUDS.iter().find_map(|cloud| {
         let host = host.strip_suffix(cloud.domain)?;
         let region = host.strip_prefix("s3").unwrap_or_default().trim_start_matches(['.', '-']);
         region.starts_with(cloud.regions).then_some((cloud, region))

@@ -19,11 +19,11 @@ use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
 /// The table with the definitions that belong to the other tables in its database.
-const REPLACED: &str = "paasmaker_definitions";
+const REPLACED_DEFINITIONS_TABLE: &str = "paasmaker_definitions";
 /// The table with the definitions of loaded tables, until these tables are moved.
-const LOADED: &str = "paasmaker_loaded";
-/// The name of [`LOADED`] after the move, until all of its definitions exist in the live database.
-const MOVED: &str = "paasmaker_moved";
+const LOADED_DEFINITIONS_TABLE: &str = "paasmaker_loaded";
+/// The name of [`LOADED_DEFINITIONS_TABLE`] after the move, until all of its definitions exist in the live database.
+const MOVED_DEFINITIONS_TABLE: &str = "paasmaker_moved";
 /// How many seconds a `RENAME` waits for running statements.
 const LOCK_WAIT: u32 = 60;
 
@@ -72,8 +72,8 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
     let from = account.side_name(swap.from);
     let replaced = account.side_name(SideDatabase::Kept(swap.keep));
     let (database, table) = match swap.from {
-        SideDatabase::Loaded(_) => (&replaced, LOADED),
-        SideDatabase::Kept(_) => (&from, REPLACED),
+        SideDatabase::Loaded(_) => (&replaced, LOADED_DEFINITIONS_TABLE),
+        SideDatabase::Kept(_) => (&from, REPLACED_DEFINITIONS_TABLE),
     };
     let table_swap = TableSwap {
         account: &account,
@@ -106,9 +106,9 @@ fn interrupted(error: io::Error) -> io::Error {
 
 impl TableSwap<'_> {
     async fn is_moved(&self, connection: &mut Conn) -> io::Result<bool> {
-        let replaced = tables(connection, self.replaced).await?;
-        let incoming = tables(connection, self.incoming.database).await?;
-        Ok(replaced.contains(REPLACED) && !incoming.contains(self.incoming.table))
+        let replaced = list_tables(connection, self.replaced).await?;
+        let incoming = list_tables(connection, self.incoming.database).await?;
+        Ok(replaced.contains(REPLACED_DEFINITIONS_TABLE) && !incoming.contains(self.incoming.table))
     }
 
     /// Moves the tables, or leaves everything as it was.
@@ -139,9 +139,9 @@ impl TableSwap<'_> {
             if self.is_moved(connection).await? {
                 return Err(io::Error::other("the server moved the tables, but reported an error"));
             }
-            self.activate(connection, self.replaced()).await?;
+            self.activate(connection, self.replaced_definitions()).await?;
             // The loaded data stays complete for the next attempt.
-            let drop = format!("DROP TABLE IF EXISTS `{replaced}`.{REPLACED}");
+            let drop = format!("DROP TABLE IF EXISTS `{replaced}`.{REPLACED_DEFINITIONS_TABLE}");
             connection.query_drop(drop).await.map_err(io_error)
         };
         rollback.await.map_err(interrupted)?;
@@ -151,7 +151,7 @@ impl TableSwap<'_> {
     /// Creates the stashed definitions in the live database, and gives the application its rights back. Some views
     /// can only be created if their definers have these rights.
     async fn activate(&self, connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<()> {
-        let is_written = tables(connection, stash.database).await?.contains(stash.table);
+        let is_written = list_tables(connection, stash.database).await?.contains(stash.table);
         if is_written {
             definitions::define(connection, self.live, stash).await?;
         }
@@ -165,7 +165,7 @@ impl TableSwap<'_> {
         Ok(())
     }
 
-    /// The definitions of a database, with its defaults if all of it is swapped.
+    /// The definitions of a database. They include its defaults if the whole database is swapped.
     async fn definitions_of(&self, connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
         let mut definitions = definitions::read(connection, database).await?;
         if !self.is_part {
@@ -174,13 +174,13 @@ impl TableSwap<'_> {
         Ok(definitions)
     }
 
-    fn replaced(&self) -> DefinitionsTable<'_> {
-        DefinitionsTable { database: self.replaced, table: REPLACED }
+    fn replaced_definitions(&self) -> DefinitionsTable<'_> {
+        DefinitionsTable { database: self.replaced, table: REPLACED_DEFINITIONS_TABLE }
     }
 
     async fn rename(&self, connection: &mut Conn) -> io::Result<()> {
         let Self { live, from, replaced, incoming, is_part, .. } = self;
-        let mut new_tables = tables(connection, from).await?;
+        let mut new_tables = list_tables(connection, from).await?;
         if incoming.database == *from {
             new_tables.remove(incoming.table);
         }
@@ -195,18 +195,18 @@ impl TableSwap<'_> {
         };
         let mut old_definitions = self.definitions_of(connection, live).await?;
         old_definitions.retain(is_redefined);
-        definitions::stash_and_drop(connection, live, self.replaced(), &old_definitions).await?;
+        definitions::stash_and_drop(connection, live, self.replaced_definitions(), &old_definitions).await?;
 
         let step = |from: &str, to: &str, table: &String| {
             let table = quoted(table);
             format!("`{from}`.{table} TO `{to}`.{table}")
         };
-        let live_tables = tables(connection, live).await?;
+        let live_tables = list_tables(connection, live).await?;
         let mut steps: Vec<String> =
             live_tables.iter().filter(|table| is_replaced(table)).map(|table| step(live, replaced, table)).collect();
         steps.extend(new_tables.iter().map(|table| step(from, live, table)));
         let DefinitionsTable { database, table } = incoming;
-        steps.push(format!("`{database}`.{table} TO `{replaced}`.{MOVED}"));
+        steps.push(format!("`{database}`.{table} TO `{replaced}`.{MOVED_DEFINITIONS_TABLE}"));
 
         let wait = format!("SET lock_wait_timeout = {LOCK_WAIT}");
         connection.query_drop(wait).await.map_err(io_error)?;
@@ -217,22 +217,22 @@ impl TableSwap<'_> {
     /// Creates the definitions that belong to the new tables in the live database, and lets the application in.
     async fn finish(&self, connection: &mut Conn) -> io::Result<Option<u64>> {
         let Self { account, live, from, replaced, is_part, .. } = self;
-        let moved = DefinitionsTable { database: replaced, table: MOVED };
-        if tables(connection, replaced).await?.contains(MOVED) {
+        let moved = DefinitionsTable { database: replaced, table: MOVED_DEFINITIONS_TABLE };
+        if list_tables(connection, replaced).await?.contains(MOVED_DEFINITIONS_TABLE) {
             // Foreign keys move with their tables. Keys between replaced tables and live tables would block deletions.
             let keys = definitions::foreign_keys(connection, live, [from, replaced]).await?;
             definitions::stash_and_drop(connection, live, moved, &keys).await?;
             let keys = definitions::foreign_keys(connection, replaced, [from, live]).await?;
-            definitions::stash_and_drop(connection, replaced, self.replaced(), &keys).await?;
+            definitions::stash_and_drop(connection, replaced, self.replaced_definitions(), &keys).await?;
 
             self.activate(connection, moved).await?;
-            let drop = format!("DROP TABLE `{replaced}`.{MOVED}");
+            let drop = format!("DROP TABLE `{replaced}`.{MOVED_DEFINITIONS_TABLE}");
             connection.query_drop(drop).await.map_err(io_error)?;
         }
 
         drop_database(connection, account, from).await?;
-        let is_empty = tables(connection, replaced).await?.len() == 1
-            && definitions::read_stashed(connection, self.replaced()).await?.is_empty();
+        let is_empty = list_tables(connection, replaced).await?.len() == 1
+            && definitions::read_stashed(connection, self.replaced_definitions()).await?.is_empty();
         if *is_part && is_empty {
             drop_database(connection, account, replaced).await?;
             return Ok(None);
@@ -249,7 +249,7 @@ pub(super) async fn discard(request: &ServiceRequest, data: SideDatabase) -> io:
 
     if let SideDatabase::Loaded(number) = data {
         let replaced = account.side_name(SideDatabase::Kept(number));
-        if !tables(&mut connection, &replaced).await?.contains(REPLACED) {
+        if !list_tables(&mut connection, &replaced).await?.contains(REPLACED_DEFINITIONS_TABLE) {
             // The swap was abandoned before it began.
             drop_database(&mut connection, &account, &replaced).await?;
         }
@@ -277,7 +277,7 @@ pub(super) async fn databases(connection: &mut Conn) -> io::Result<Vec<String>> 
 }
 
 /// The tables of a database; none if there is no such database.
-async fn tables(connection: &mut Conn, database: &str) -> io::Result<BTreeSet<String>> {
+async fn list_tables(connection: &mut Conn, database: &str) -> io::Result<BTreeSet<String>> {
     let query = "SELECT table_name FROM information_schema.tables \
                  WHERE table_schema = ? AND table_type <> 'VIEW'";
     let names: Vec<String> = connection.exec(query, (database,)).await.map_err(io_error)?;

@@ -11,11 +11,11 @@ use mysql_async::{Conn, Error, Row, params};
 
 use super::io_error;
 
-const COLUMNS: &str = "(kind varchar(20), name varchar(64), parent varchar(64), \
+const STASH_SCHEMA: &str = "(kind varchar(20), name varchar(64), parent varchar(64), \
     statement longtext, mode text, collation varchar(64), time_zone varchar(64), PRIMARY KEY (kind, name, parent)) \
     ENGINE InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin";
 
-const LIST: &str = "\
+const DEFINITIONS_QUERY: &str = "\
     SELECT routine_type, routine_name, '', 0 FROM information_schema.routines WHERE routine_schema = :database \
     UNION ALL SELECT 'VIEW', table_name, table_name, 0 FROM information_schema.views WHERE table_schema = :database \
     UNION ALL SELECT 'TRIGGER', trigger_name, event_object_table, action_order FROM information_schema.triggers \
@@ -24,7 +24,7 @@ const LIST: &str = "\
     ORDER BY 1, 2";
 
 /// The kind for the character set and collation of a database. It sorts before the routines, which depend on them.
-const DEFAULTS: &str = "DEFAULTS";
+const DEFAULTS_KIND: &str = "DEFAULTS";
 const FOREIGN_KEY: &str = "FOREIGN KEY";
 const FOREIGN_KEYS: &str = "\
     SELECT DISTINCT constraint_name, table_name, referenced_table_schema FROM information_schema.key_column_usage \
@@ -56,7 +56,7 @@ pub(super) struct Definition {
 impl Definition {
     /// The definition that gives a database these [`defaults`].
     pub(super) fn of_defaults(defaults: &str) -> Self {
-        Self { kind: DEFAULTS.to_owned(), statement: format!("ALTER DATABASE {defaults}"), ..Self::default() }
+        Self { kind: DEFAULTS_KIND.to_owned(), statement: format!("ALTER DATABASE {defaults}"), ..Self::default() }
     }
 
     /// True for procedures and functions, and for packages of them.
@@ -68,7 +68,7 @@ impl Definition {
     fn drop(&self) -> String {
         let Self { kind, name, table, .. } = self;
         match kind.as_str() {
-            DEFAULTS => "DO 0".to_owned(),
+            DEFAULTS_KIND => "DO 0".to_owned(),
             FOREIGN_KEY => {
                 let table = quoted(table);
                 let name = quoted(name);
@@ -97,7 +97,7 @@ pub(super) async fn defaults(connection: &mut Conn, database: &str) -> io::Resul
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
     let rows: Vec<(String, String, String, u64)> =
-        connection.exec(LIST, params! { "database" => database }).await.map_err(io_error)?;
+        connection.exec(DEFINITIONS_QUERY, params! { "database" => database }).await.map_err(io_error)?;
 
     let mut definitions = Vec::new();
     for (kind, name, table, position) in rows {
@@ -137,7 +137,7 @@ pub(super) async fn stash_and_drop(
     definitions: &[Definition],
 ) -> io::Result<()> {
     let DefinitionsTable { database, table } = stash;
-    let create = format!("CREATE TABLE IF NOT EXISTS `{database}`.{table} {COLUMNS}");
+    let create = format!("CREATE TABLE IF NOT EXISTS `{database}`.{table} {STASH_SCHEMA}");
     connection.query_drop(create).await.map_err(io_error)?;
 
     let insert = format!("INSERT IGNORE INTO `{database}`.{table} VALUES (?, ?, ?, ?, ?, ?, ?)");

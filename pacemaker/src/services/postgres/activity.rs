@@ -12,7 +12,7 @@ use crate::services::account::Account;
 
 /// A query for the connections to a database, their limit, the bytes that a managed standby has not applied yet, and
 /// the server's version.
-const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename <> current_user), \
+const TOTALS_QUERY: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename <> current_user), \
      current_setting('max_connections')::bigint, (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM \
      pg_stat_replication WHERE application_name LIKE 'standby\\_%'), \
      split_part(current_setting('server_version'), ' ', 1)";
@@ -38,14 +38,14 @@ const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL 
 const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
 
 /// A query for the five highest [`QueryCost`]s, without the platform's own queries.
-const COSTS: &str = "SELECT left(min(query), 100000), sum(calls)::bigint, sum(total_exec_time)::bigint \
+const COSTS_QUERY: &str = "SELECT left(min(query), 100000), sum(calls)::bigint, sum(total_exec_time)::bigint \
     FROM statistics.pg_stat_statements JOIN pg_database d ON d.oid = dbid \
     WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user \
     GROUP BY queryid HAVING sum(total_exec_time) >= 10 ORDER BY 3 DESC LIMIT 5";
 
 /// A query for the five largest [`TableUsage`]s. Measuring a locked table would wait, so its size is estimated. Scans
 /// count if they are repeated, are too long to be free, and have read more rows than the indexes.
-const TABLES: &str = "SELECT c.relname::text, \
+const TABLES_QUERY: &str = "SELECT c.relname::text, \
     CASE WHEN relid IN (SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock') THEN relpages * 8192::bigint \
         ELSE coalesce(pg_total_relation_size(relid), 0) END, greatest(n_live_tup, reltuples::bigint), \
     CASE WHEN seq_scan >= 5 AND seq_tup_read > greatest(seq_scan * 10000, idx_tup_fetch) THEN seq_scan END \
@@ -55,10 +55,10 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
 
-    let totals = client.query_one(TOTALS, &[&account.name]).await.map_err(|error| io_error(&error))?;
+    let totals = client.query_one(TOTALS_QUERY, &[&account.name]).await.map_err(|error| io_error(&error))?;
     let slow_rows = client.query(SLOW_QUERIES, &[&account.name]).await.map_err(|error| io_error(&error))?;
     let name = &account.name;
-    let (queries, tables) = tokio::join!(costs(&client, request, name), tables(request, name));
+    let (queries, tables) = tokio::join!(read_query_costs(&client, request, name), read_table_usage(request, name));
 
     let slow_sessions = slow_rows.iter().map(|row| SlowSession {
         process: row.get(0),
@@ -85,14 +85,14 @@ fn number(value: i64) -> u64 {
 }
 
 /// None if the server records no statistics, or is too busy. The platform installs nothing on an offered server.
-async fn costs(client: &Client, request: &ServiceRequest, name: &str) -> Option<Vec<QueryCost>> {
-    if !request.is_managed || optional(client.query(IS_RECORDING, &[]).await)?.is_empty() {
+async fn read_query_costs(client: &Client, request: &ServiceRequest, name: &str) -> Option<Vec<QueryCost>> {
+    if !request.is_managed || ok_or_log(client.query(IS_RECORDING, &[]).await)?.is_empty() {
         return None;
     }
 
-    optional(client.batch_execute(TIME_LIMIT).await)?;
-    optional(client.batch_execute(CREATE_VIEW).await)?;
-    let rows = optional(client.query(COSTS, &[&name]).await)?;
+    ok_or_log(client.batch_execute(TIME_LIMIT).await)?;
+    ok_or_log(client.batch_execute(CREATE_VIEW).await)?;
+    let rows = ok_or_log(client.query(COSTS_QUERY, &[&name]).await)?;
 
     let costs = rows.iter().map(|row| QueryCost {
         query: abbreviate(row.try_get::<_, &str>(0).unwrap_or_default()),
@@ -102,15 +102,15 @@ async fn costs(client: &Client, request: &ServiceRequest, name: &str) -> Option<
     Some(costs.collect())
 }
 
-async fn tables(request: &ServiceRequest, name: &str) -> Option<Vec<TableUsage>> {
+async fn read_table_usage(request: &ServiceRequest, name: &str) -> Option<Vec<TableUsage>> {
     // Our own session would make the database look used.
     if is_unused(request).await.unwrap_or(false) {
         return None;
     }
 
     let client = connect_to(name, request).await.ok()?;
-    optional(client.batch_execute(TIME_LIMIT).await)?;
-    let rows = optional(client.query(TABLES, &[]).await)?;
+    ok_or_log(client.batch_execute(TIME_LIMIT).await)?;
+    let rows = ok_or_log(client.query(TABLES_QUERY, &[]).await)?;
 
     let tables = rows.iter().map(|row| TableUsage {
         name: row.get(0),
@@ -121,7 +121,7 @@ async fn tables(request: &ServiceRequest, name: &str) -> Option<Vec<TableUsage>>
     Some(tables.collect())
 }
 
-fn optional<T>(result: Result<T, Error>) -> Option<T> {
+fn ok_or_log<T>(result: Result<T, Error>) -> Option<T> {
     let log = |error: &Error| tracing::debug!(?error, "could not read a database's statistics");
     result.inspect_err(log).ok()
 }

@@ -18,11 +18,11 @@ use crate::services::beside::{SideDatabase, Swap};
 const SESSIONS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A harmless setting of the administrator, which marks a loaded database whose backup has brought its settings.
-const MARK: &str = "application_name";
+const MARKER_SETTING: &str = "application_name";
 
 /// A query for the statements that give a loaded database the limit, privileges and settings that it inherits from the
 /// live database. The query continues a `WITH` that defines `settings`.
-const INHERITED: &str = ", live AS (
+const INHERITANCE_QUERY: &str = ", live AS (
     SELECT *, NOT EXISTS (SELECT FROM settings JOIN pg_database loaded ON loaded.oid = setdatabase
         WHERE loaded.datname = $2::text AND pg_get_userbyid(setrole) = current_user AND name = $3) AS gives_all
     FROM pg_database WHERE datname = $1)
@@ -40,7 +40,7 @@ UNION ALL SELECT format('ALTER %s DATABASE %I %s',
 pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -> io::Result<Option<String>> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
-    let databases = databases(&client).await?;
+    let databases = list_databases(&client).await?;
     if databases.contains(&account.side_name(SideDatabase::Kept(number))) {
         return Ok(None);
     }
@@ -61,7 +61,7 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -
 
     let mut statements = vec![format!("ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"", account.name)];
     if head.starts_with(POSTGRES_BACKUP_START) {
-        statements.push(format!("ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARK} = 'paasmaker'"));
+        statements.push(format!("ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARKER_SETTING} = 'paasmaker'"));
     }
     client.batch_execute(&statements.join("; ")).await.map_err(|error| io_error(&error))?;
     Ok(Some(loaded))
@@ -73,7 +73,7 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
     let client = connect(request).await?;
     let from = account.side_name(swap.from);
     let replaced = account.side_name(SideDatabase::Kept(swap.keep));
-    let databases = databases(&client).await?;
+    let databases = list_databases(&client).await?;
 
     if databases.contains(&from) {
         if !databases.contains(&account.name) {
@@ -93,9 +93,9 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
 }
 
 async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
-    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){INHERITED}");
+    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){INHERITANCE_QUERY}");
     let copy = async {
-        for statement in client.query(&query, &[&live, &loaded, &MARK]).await? {
+        for statement in client.query(&query, &[&live, &loaded, &MARKER_SETTING]).await? {
             client.batch_execute(statement.get(0)).await?;
         }
         Ok(())
@@ -113,7 +113,7 @@ async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> 
     let statements = format!(
         "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
          ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; \
-         ALTER ROLE CURRENT_USER IN DATABASE \"{live}\" RESET {MARK}; SELECT {marker}; COMMIT"
+         ALTER ROLE CURRENT_USER IN DATABASE \"{live}\" RESET {MARKER_SETTING}; SELECT {marker}; COMMIT"
     );
     let mut renaming = pin!(client.batch_execute(&statements));
 
@@ -146,7 +146,7 @@ pub(super) async fn discard(request: &ServiceRequest, data: SideDatabase) -> io:
 
 /// Deletes all databases next to the live one.
 pub(super) async fn discard_all(client: &Client, account: &Account) -> io::Result<()> {
-    for database in account.side_names(databases(client).await?) {
+    for database in account.side_names(list_databases(client).await?) {
         drop_database(client, &database).await?;
     }
     Ok(())
@@ -158,7 +158,7 @@ async fn drop_database(client: &Client, name: &str) -> io::Result<()> {
     client.batch_execute(&drop).await.map_err(|error| io_error(&error))
 }
 
-async fn databases(client: &Client) -> io::Result<Vec<String>> {
+async fn list_databases(client: &Client) -> io::Result<Vec<String>> {
     let rows = client.query("SELECT datname::text FROM pg_database", &[]).await.map_err(|error| io_error(&error))?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }

@@ -28,7 +28,7 @@ const HAS_OWN_CODE: &str = "SELECT EXISTS (SELECT FROM ( \
 const EXTENSIONS_MAX: usize = 200;
 
 /// A query for the extensions that an administrator has created, with their schemas.
-const ADDED: &str = "SELECT extname::text, nspname::text \
+const ADDED_EXTENSIONS_QUERY: &str = "SELECT extname::text, nspname::text \
      FROM pg_extension e JOIN pg_namespace n ON n.oid = extnamespace \
      WHERE pg_get_userbyid(extowner) <> current_database() AND extname <> 'plpgsql' ORDER BY e.oid";
 
@@ -104,7 +104,7 @@ fn named_in(dump: &str) -> impl Iterator<Item = Extension> {
 /// The extensions that an administrator has created in the live database.
 async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<Extension>> {
     let client = connect_to(live, request).await?;
-    let rows = client.query(ADDED, &[]).await.map_err(|error| io_error(&error))?;
+    let rows = client.query(ADDED_EXTENSIONS_QUERY, &[]).await.map_err(|error| io_error(&error))?;
     Ok(rows.iter().map(|row| Extension { name: row.get(0), schema: row.get(1) }).collect())
 }
 

@@ -11,7 +11,7 @@ use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
 /// Renames keys in each database. A key may expire before its turn.
-const SWAP: &[u8] = br"
+const SWAP_SCRIPT: &[u8] = br"
 local from, live, kept, beside = ARGV[1] .. ':', ARGV[2], ARGV[3] .. ':', ARGV[4]
 local function rename(old, new, skipped)
     for _, key in ipairs(redis.call('KEYS', old .. '*')) do
@@ -77,7 +77,7 @@ pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swa
     let side_prefix = self::prefix(account);
     let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
-    let args: Vec<&[u8]> = [SWAP, b"0"].into_iter().chain(args).chain(databases).collect();
+    let args: Vec<&[u8]> = [SWAP_SCRIPT, b"0"].into_iter().chain(args).chain(databases).collect();
     client.execute(&[&[&b"EVAL"[..]], &args[..]].concat()).map_err(|error| match error.kind() {
         // The server itself has refused.
         io::ErrorKind::Other => error,

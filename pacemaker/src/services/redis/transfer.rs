@@ -25,12 +25,12 @@ const VALUE_MAX_BYTES: u64 = 512 << 20;
 const KEY_MAX_BYTES: u64 = 1 << 20;
 const NAME_MAX_BYTES: u64 = 32;
 /// The beginnings of gzip files, and of servers' snapshots.
-const GZIP: &[u8] = &[0x1f, 0x8b];
-const SNAPSHOTS: [&[u8]; 2] = [b"REDIS0", b"VALKEY"];
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
+const SNAPSHOT_MAGICS: [&[u8]; 2] = [b"REDIS0", b"VALKEY"];
 /// The command that creates a key in one step; exports contain no other command that writes.
-const RESTORE: &[u8] = b"RESTORE";
+const RESTORE_COMMAND: &[u8] = b"RESTORE";
 /// Other commands in servers' append-only files whose next word is the key.
-const WRITES: [&[u8]; 13] = [
+const WRITE_COMMANDS: [&[u8]; 13] = [
     b"SET",
     b"RPUSH",
     b"SADD",
@@ -43,7 +43,7 @@ const WRITES: [&[u8]; 13] = [
     b"XCLAIM",
     b"PEXPIREAT",
     b"EXPIREAT",
-    RESTORE,
+    RESTORE_COMMAND,
 ];
 
 /// Exports all keys with a prefix, except for those with a hidden prefix.
@@ -103,7 +103,7 @@ fn copy_out(client: &mut RespClient, keys: &[&Vec<u8>], prefix: &str, out: &mut 
         };
 
         write!(out, "*6\r\n")?;
-        write_bulk(out, RESTORE)?;
+        write_bulk(out, RESTORE_COMMAND)?;
         write_bulk(out, key)?;
         write_bulk(out, expiry.to_string().as_bytes())?;
         write!(out, "${length}\r\n")?;
@@ -127,14 +127,14 @@ pub(super) fn empty(client: &mut RespClient, prefix: &str) -> io::Result<()> {
 
 /// Imports an export, which may be compressed. Its keys replace those with the same names.
 pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufRead) -> io::Result<()> {
-    let mut input: Box<dyn BufRead> = if input.fill_buf()?.starts_with(GZIP) {
+    let mut input: Box<dyn BufRead> = if input.fill_buf()?.starts_with(GZIP_MAGIC) {
         Box::new(BufReader::new(MultiGzDecoder::new(input)))
     } else {
         Box::new(input)
     };
     check_header(input.fill_buf()?)?;
 
-    let mut import = Import { client, prefix, key: None, pending: 0 };
+    let mut import = Import { client, prefix, key: None, pending_reply_count: 0 };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
             // If the server has closed the connection, its answer says why.
@@ -148,7 +148,7 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufR
 fn check_header(header: &[u8]) -> io::Result<()> {
     let reason = if header.is_empty() {
         "the input is empty"
-    } else if SNAPSHOTS.iter().any(|magic| header.starts_with(magic)) {
+    } else if SNAPSHOT_MAGICS.iter().any(|magic| header.starts_with(magic)) {
         "it is an RDB file, which only a Redis server can read: load it into a server of your own, and let that write \
          its keys as commands, as the manual shows under Databases"
     } else if !header.starts_with(b"*") {
@@ -166,7 +166,7 @@ struct Import<'a> {
     /// The last key in this database.
     key: Option<Vec<u8>>,
     /// The number of commands whose replies have not been read yet.
-    pending: usize,
+    pending_reply_count: usize,
 }
 
 impl Import<'_> {
@@ -184,7 +184,7 @@ impl Import<'_> {
                 first_words.push(read_bulk(input, NAME_MAX_BYTES)?);
                 true
             }
-            write if WRITES.contains(&write) => true,
+            write if WRITE_COMMANDS.contains(&write) => true,
             unknown => {
                 let name = String::from_utf8_lossy(unknown);
                 let reason = format!("it has the command `{name}`, which cannot be imported");
@@ -196,9 +196,9 @@ impl Import<'_> {
             let key = read_bulk(input, KEY_MAX_BYTES)?;
             let key = [self.prefix.as_bytes(), &key].concat();
             // Commands that add to a key must start with an empty key.
-            if name != RESTORE && self.key.as_ref() != Some(&key) {
+            if name != RESTORE_COMMAND && self.key.as_ref() != Some(&key) {
                 self.client.send(&[b"UNLINK", &key])?;
-                self.pending += 1;
+                self.pending_reply_count += 1;
             }
             first_words.push(key.clone());
             self.key = Some(key);
@@ -214,14 +214,14 @@ impl Import<'_> {
             copy_bulk(input, length, writer)?;
         }
 
-        self.pending += 1;
-        if self.pending >= COMMAND_BATCH {
+        self.pending_reply_count += 1;
+        if self.pending_reply_count >= COMMAND_BATCH {
             self.drain_replies()?;
         }
         Ok(())
     }
 
     fn drain_replies(&mut self) -> io::Result<()> {
-        self.client.drain_replies(std::mem::take(&mut self.pending))
+        self.client.drain_replies(std::mem::take(&mut self.pending_reply_count))
     }
 }

@@ -47,13 +47,13 @@ impl RespClient {
         write_command(&mut self.writer, args)
     }
 
-    /// Sends what is queued, and reads this many answers, of which only errors matter.
+    /// Sends the queued commands, and reads `answers` replies. Discards every reply that is not an error.
     pub(super) fn drain_replies(&mut self, answers: usize) -> io::Result<()> {
         self.writer.flush()?;
         (0..answers).try_for_each(|_| self.skip())
     }
 
-    /// Sends one command, and reads its answer, of which only errors matter.
+    /// Sends one command, and discards the reply unless it is an error.
     pub(super) fn execute(&mut self, args: &[&[u8]]) -> io::Result<()> {
         self.send(args)?;
         self.drain_replies(1)

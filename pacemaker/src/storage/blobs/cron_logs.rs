@@ -19,7 +19,7 @@ const LOG_MAX_BYTES: u64 = 2 * BODY_KEPT_BYTES;
 /// How many bytes are written at once. Output that an application writes slowly appears with this delay.
 const CHUNK_BYTES: usize = 8 * 1024;
 
-static KIND: GrowingFiles = GrowingFiles {
+static CRON_LOG_FILES: GrowingFiles = GrowingFiles {
     directory: "cron-logs",
     length_max: LOG_MAX_BYTES,
     cut_marker: b"",
@@ -36,7 +36,7 @@ pub(crate) struct CronLogs {
 impl CronLogs {
     /// Opens the logs in the pacemaker's directory. Blocks.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
-        let files = Arc::new(Store::open(&KIND, directory)?);
+        let files = Arc::new(Store::open(&CRON_LOG_FILES, directory)?);
         Ok(Self { files })
     }
 

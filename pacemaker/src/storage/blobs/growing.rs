@@ -18,7 +18,7 @@ use super::disk_space;
 
 const SUFFIX: &str = ".log";
 
-/// What distinguishes one kind of growing files.
+/// The settings of one kind of growing file.
 #[derive(Debug)]
 pub(super) struct GrowingFiles {
     /// Their directory inside the pacemaker's directory.

@@ -38,12 +38,12 @@ const READ_BYTES: usize = 128 * 1024;
 /// How long a sender may be silent before its upload is considered interrupted.
 const SENDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The directory of incomplete files.
-const PARTIAL: &str = "partial";
+const PARTIAL_DIRECTORY: &str = "partial";
 
-/// What distinguishes one kind of complete files.
+/// The settings of one kind of complete file.
 #[derive(Debug)]
 pub(super) struct StoredFiles {
-    /// What people call such a file.
+    /// The name of this kind of file in messages.
     pub(super) name: &'static str,
     /// Their directory inside the pacemaker's directory.
     pub(super) directory: &'static str,
@@ -140,7 +140,7 @@ pub(crate) enum ReceiveError {
     /// Everything arrived, but the digest is wrong.
     #[error("the content has the digest {found}")]
     Mismatch {
-        /// The digest of what arrived.
+        /// The digest of the received bytes.
         found: Digest,
     },
     /// The sender stopped early; what arrived is kept.
@@ -173,7 +173,7 @@ impl Store {
     /// Creates the directories inside the pacemaker's directory, and lists what is there. Blocks.
     pub(super) fn open(kind: &'static StoredFiles, directory: &Path) -> io::Result<Self> {
         let directory = directory.join(kind.directory);
-        disk::create_dir(&directory.join(PARTIAL))?;
+        disk::create_dir(&directory.join(PARTIAL_DIRECTORY))?;
         sync_directory(&directory)?;
         let store =
             Self { inner: Arc::new(Inner { kind, directory, stored: RwLock::default(), busy: Mutex::default() }) };
@@ -181,12 +181,12 @@ impl Store {
         Ok(store)
     }
 
-    /// The free space on its disk, if the system reports it. Blocks.
+    /// The free space on the store's disk, if the system reports it. Blocks.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         host::free_bytes(&self.inner.directory)
     }
 
-    /// What distinguishes this kind of files.
+    /// The settings of the kind of file that this store holds.
     pub(super) fn kind(&self) -> &'static StoredFiles {
         self.inner.kind
     }
@@ -202,7 +202,7 @@ impl Store {
         let mut on_disk = BTreeSet::new();
         for shard in fs::read_dir(&self.inner.directory)? {
             let shard = shard?;
-            if shard.file_name() != PARTIAL && shard.file_type()?.is_dir() {
+            if shard.file_name() != PARTIAL_DIRECTORY && shard.file_type()?.is_dir() {
                 let files = disk::list(&shard.path())?;
                 on_disk.extend(files.iter().filter_map(|file| file.name.parse().ok()));
             }
@@ -321,7 +321,7 @@ impl Store {
             }
         }
 
-        for file in disk::list(&self.inner.directory.join(PARTIAL))? {
+        for file in disk::list(&self.inner.directory.join(PARTIAL_DIRECTORY))? {
             if !file.is_older_than(PARTIAL_MAX_AGE) {
                 continue;
             }
@@ -396,7 +396,7 @@ impl Store {
     }
 
     fn partial(&self, digest: &Digest) -> PathBuf {
-        self.inner.directory.join(PARTIAL).join(digest.as_str())
+        self.inner.directory.join(PARTIAL_DIRECTORY).join(digest.as_str())
     }
 }
 

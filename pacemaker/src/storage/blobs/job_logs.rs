@@ -41,7 +41,7 @@ const CHUNK_MAX_BYTES: u64 = 256 * 1024;
 /// The time between two checks for finished jobs, while the state changes constantly.
 const ENDS_INTERVAL: Duration = Duration::from_millis(5);
 
-static KIND: GrowingFiles = GrowingFiles {
+static JOB_LOG_FILES: GrowingFiles = GrowingFiles {
     directory: "job-logs",
     length_max: JOB_LOG_MAX_BYTES,
     cut_marker: b"\n[the rest of this log was cut: it reached 16 MiB]\n",
@@ -128,7 +128,7 @@ impl JobLogs {
     pub(super) fn open(directory: &Path, peers: Pacemakers) -> io::Result<Self> {
         Ok(Self {
             inner: Arc::new(Inner {
-                files: Store::open(&KIND, directory)?,
+                files: Store::open(&JOB_LOG_FILES, directory)?,
                 peers,
                 newest_term: AtomicU64::new(0),
                 complete: Mutex::default(),

@@ -38,7 +38,7 @@ pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// A package that was used stays this long after its last user has gone. A deployment that has just looked it up
 /// arrives within this time.
 const USED_GRACE: Duration = Duration::from_secs(9);
-/// Packages that one log entry removes.
+/// The maximum number of packages that one log entry removes.
 const FORGET_AT_ONCE: usize = 1_000;
 
 pub(super) static KIND: StoredFiles =

@@ -24,7 +24,7 @@ use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
 /// Files that are sent at once, each to every peer. Others wait.
 const PUSHES_AT_ONCE: usize = 16;
 /// How often a peer is tried in a row without progress.
-const ATTEMPTS: u32 = 5;
+const ATTEMPTS_MAX: u32 = 5;
 /// The delays between these attempts. Together, they last about as long as an election.
 const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// The timeout for a stalled peer, per gibibyte. A peer is silent while it verifies and flushes the complete file.
@@ -144,7 +144,7 @@ impl Pushes {
             };
 
             attempts += 1;
-            if error.is_final() || attempts >= ATTEMPTS {
+            if error.is_final() || attempts >= ATTEMPTS_MAX {
                 tracing::warn!(
                     digest = %file.digest,
                     peer = peer.member,
@@ -191,7 +191,7 @@ impl Pushes {
             .send();
         let response = tokio::select! {
             response = sending => response.map_err(unreachable)?,
-            () = stalled(&pieces_sent, file.size) => return Err(PeerError::Stalled),
+            () = wait_until_stalled(&pieces_sent, file.size) => return Err(PeerError::Stalled),
         };
 
         match response.status() {
@@ -207,7 +207,7 @@ impl Pushes {
 }
 
 /// Resolves when the peer has accepted no data for too long, for a file of `size` bytes.
-async fn stalled(pieces_sent: &AtomicU64, size: u64) {
+async fn wait_until_stalled(pieces_sent: &AtomicU64, size: u64) {
     let gibibytes = u32::try_from(size.div_ceil(1 << 30)).unwrap_or(u32::MAX);
     let timeout = PEER_TIMEOUT * gibibytes.max(1);
     let mut ticks = tokio::time::interval(POLL_INTERVAL);

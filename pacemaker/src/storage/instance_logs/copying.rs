@@ -62,7 +62,7 @@ impl InstanceLogs {
         let rounds = async {
             loop {
                 interval.tick().await;
-                progress = self.round(std::mem::take(&mut progress)).await;
+                progress = self.run_round(std::mem::take(&mut progress)).await;
                 if pruned_at.elapsed() >= PRUNE_INTERVAL && self.copies_dir.is_dir() {
                     pruned_at = Instant::now();
                     if let Err(error) = self.prune(&proposer).await {
@@ -74,7 +74,7 @@ impl InstanceLogs {
         stop.run_until_cancelled(rounds).await;
     }
 
-    async fn round(&self, mut previous_progress: BTreeMap<NodeId, CopyProgress>) -> BTreeMap<NodeId, CopyProgress> {
+    async fn run_round(&self, mut previous_progress: BTreeMap<NodeId, CopyProgress>) -> BTreeMap<NodeId, CopyProgress> {
         let group = self.pacemakers.group();
         let mut hearts = self.nodes_with(Role::Heart);
         hearts.retain(|heart| copier(heart.id, group.members.keys().copied()) == Some(group.local_id));

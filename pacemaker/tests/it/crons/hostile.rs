@@ -10,7 +10,7 @@ use crate::crons::{NEVER, World};
 /// Longer than any run may take, but far shorter than a hostile receiver would keep it waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-async fn world(quantity: u32, uris: &[&str]) -> World {
+async fn start_world(quantity: u32, uris: &[&str]) -> World {
     let crons: String = uris
         .iter()
         .map(|uri| format!("{{runspec: \"{NEVER}\", uri: \"{uri}\", timeout: 2s, overlap: allow}}\n"))
@@ -29,7 +29,7 @@ async fn check(world: &World, uri: &str, state: CronRunState, expected_text: &st
 
 #[tokio::test]
 async fn malformed_responses_fail_the_run_with_a_readable_reason() {
-    let world = world(
+    let world = start_world(
         1,
         &["/garbage", "/close", "/bomb", "/headers", "/short", "/old", "/continue", "/fail", "/loop", "/ok?a=b"],
     )
@@ -55,7 +55,7 @@ async fn malformed_responses_fail_the_run_with_a_readable_reason() {
 
 #[tokio::test]
 async fn response_that_never_finishes_is_abandoned_at_the_timeout() {
-    let world = world(1, &["/hang", "/trickle"]).await;
+    let world = start_world(1, &["/hang", "/trickle"]).await;
 
     let hung = check(&world, "/hang", TimedOut, "within 2s").await;
     assert_eq!(hung.status, None);
@@ -79,7 +79,7 @@ async fn redirects_are_followed_only_to_the_same_instance() {
     uris.push("/moved?http://HERE/ok".to_owned());
     uris.push("/moved?http://hello.example.com/ok".to_owned());
     let uris: Vec<&str> = uris.iter().map(String::as_str).collect();
-    let world = world(1, &uris).await;
+    let world = start_world(1, &uris).await;
 
     for uri in &uris[..foreign_urls.len()] {
         check(&world, uri, Failed, "not followed").await;
@@ -95,7 +95,7 @@ async fn redirects_are_followed_only_to_the_same_instance() {
 
 #[tokio::test]
 async fn endless_body_uses_little_memory_and_time() {
-    let world = world(1, &["/huge"]).await;
+    let world = start_world(1, &["/huge"]).await;
     let before = resident_kilobytes();
 
     let run = check(&world, "/huge", Succeeded, "the rest was not read").await;
@@ -122,7 +122,7 @@ async fn run_that_cannot_be_sent_for_seconds_is_sent_late_and_once() {
 
 #[tokio::test]
 async fn call_fails_over_when_an_instance_refuses_it() {
-    let world = world(2, &["/ok"]).await;
+    let world = start_world(2, &["/ok"]).await;
     let first = check(&world, "/ok", Succeeded, "200").await.instance.unwrap();
     world.receiver.refuse(first);
 
@@ -139,7 +139,7 @@ async fn call_fails_over_when_an_instance_refuses_it() {
 
 #[tokio::test]
 async fn calls_are_shared_among_the_instances() {
-    let world = world(3, &["/ok"]).await;
+    let world = start_world(3, &["/ok"]).await;
 
     for _ in 0..9 {
         check(&world, "/ok", Succeeded, "200").await;

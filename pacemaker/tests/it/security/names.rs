@@ -115,7 +115,7 @@ impl Names {
 }
 
 /// A token for one workspace.
-async fn token(client: &Client, name: &str, role: UserRole, workspace: &str) -> String {
+async fn create_workspace_token(client: &Client, name: &str, role: UserRole, workspace: &str) -> String {
     let request = CreateToken {
         name: name.to_owned(),
         hash: Digest::of(name.as_bytes()),
@@ -199,7 +199,7 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
 
     let secrets = [
         user_without_a_role(&client).await,
-        token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default").await,
+        create_workspace_token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default").await,
     ];
     let [existing, nonexistent] = [
         Names { workspace: "vault", application: "ledger", number: hidden.to_string(), package: Digest::of(b"ledger") },

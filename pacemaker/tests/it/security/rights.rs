@@ -308,7 +308,7 @@ enum Outcome {
     NoConnection,
 }
 
-fn expected(path: &str, permission: Permission, caller: Caller) -> Outcome {
+fn expected_outcome(path: &str, permission: Permission, caller: Caller) -> Outcome {
     let allowed = |is_allowed| if is_allowed { Outcome::Answered } else { Outcome::Forbidden };
     match (caller, permission) {
         (Caller::Stranger, _) => Outcome::NoConnection,
@@ -513,7 +513,7 @@ async fn every_endpoint_admits_only_its_intended_callers() {
         let url = format!("{}{filled}?wait=false", cluster.url);
         for sender in &senders {
             let actual = sender.send(&url, method).await;
-            let expected = expected(path, *permission, sender.caller);
+            let expected = expected_outcome(path, *permission, sender.caller);
             if actual != expected {
                 mismatches.push(format!("{method} {path} by {:?}: {actual:?}, not {expected:?}", sender.caller));
             }

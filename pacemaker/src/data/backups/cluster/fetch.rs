@@ -23,7 +23,7 @@ use crate::services::Content;
 use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The longest silence of the bucket's server, and the time limit for repeating a request.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The backups of one cluster in a bucket.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl ClusterFolder {
     /// If the bucket's address or key is malformed.
     pub fn open(bucket: &Bucket, cluster: &str) -> io::Result<Self> {
         bucket.check().map_err(io::Error::other)?;
-        Ok(Self { store: BucketStore::connect(bucket, TIMEOUT)?, cluster: cluster.to_owned() })
+        Ok(Self { store: BucketStore::connect(bucket, BUCKET_TIMEOUT)?, cluster: cluster.to_owned() })
     }
 
     /// The names of the archives, newest first.
@@ -72,7 +72,7 @@ impl ClusterFolder {
 pub struct OpenedBackup<'a> {
     /// The backup.
     pub backup: &'a mut ClusterBackup,
-    /// Its authority.
+    /// The cluster's certificate authority.
     pub authority: &'a Authority,
     /// An address and a key that replace the address and key in the backup's state for the same bucket.
     pub bucket: Option<&'a Bucket>,
@@ -152,7 +152,7 @@ impl OpenedBackup<'_> {
     /// The bucket that has the archive.
     fn current_store(&self) -> io::Result<BucketStore> {
         match self.bucket {
-            Some(bucket) => BucketStore::connect(bucket, TIMEOUT),
+            Some(bucket) => BucketStore::connect(bucket, BUCKET_TIMEOUT),
             None => self.store(self.backup.state.state().buckets().current.unwrap_or_default()),
         }
     }
@@ -167,9 +167,9 @@ impl OpenedBackup<'_> {
             && replacement.url == recorded.url
             && replacement.endpoint.as_deref().map(parse_endpoint) == recorded.endpoint.as_deref().map(parse_endpoint)
         {
-            return BucketStore::connect(replacement, TIMEOUT);
+            return BucketStore::connect(replacement, BUCKET_TIMEOUT);
         }
-        BucketStore::open(recorded, &self.sealer(), TIMEOUT)
+        BucketStore::open(recorded, &self.sealer(), BUCKET_TIMEOUT)
     }
 }
 
@@ -186,7 +186,7 @@ pub(super) async fn read_archive(store: &BucketStore, object: &str) -> Result<Cl
     spawn_blocking(|| ClusterBackup::read(input, None)).await.map_err(io::Error::other)?
 }
 
-/// The packages that an archive needs next to it. Only its beginning is read.
+/// The packages that must be stored next to an archive. Reads only the beginning of the archive.
 pub(super) async fn packages_of(store: &BucketStore, object: &str) -> Result<BTreeSet<Digest>, BackupError> {
     let input = SyncIoBridge::new(StreamReader::new(store.bytes(object).await?));
     let index = spawn_blocking(|| read_index(tar::Archive::new(input).entries()?.next()));

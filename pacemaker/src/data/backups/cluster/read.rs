@@ -14,7 +14,7 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_raft::StateCopy;
 
-use super::{AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature};
+use super::{AuthorityKey, BackupIndex, FORMAT, INDEX_FILE, AUTHORITY_SEAL_NAME, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY, STATE_FILE, sealer_of, signature};
 use crate::auth::authority::{Authority, AuthorityError};
 use crate::storage::blobs::package_path;
 
@@ -77,14 +77,14 @@ impl ClusterBackup {
         let mut archive = tar::Archive::new(input);
         let mut files = archive.entries()?;
         let index = read_index(files.next())?;
-        let encoded = Bytes::from(small_file(files.next(), STATE)?);
+        let encoded = Bytes::from(small_file(files.next(), STATE_FILE)?);
         let state = StateCopy::decode(&encoded)?;
 
         let mut unread_packages: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
         let last_file = loop {
             let mut file = files.next().ok_or(BackupError::Incomplete)?.map_err(|_| BackupError::Incomplete)?;
             let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
-            let Some(package) = name.strip_prefix(PACKAGES) else {
+            let Some(package) = name.strip_prefix(PACKAGES_DIRECTORY) else {
                 break file;
             };
 
@@ -94,7 +94,7 @@ impl ClusterBackup {
         };
 
         let missing: BTreeSet<Digest> =
-            serde_json::from_slice(&small_file(Some(Ok(last_file)), MISSING)?).map_err(|_| BackupError::Incomplete)?;
+            serde_json::from_slice(&small_file(Some(Ok(last_file)), MISSING_PACKAGES_FILE)?).map_err(|_| BackupError::Incomplete)?;
         // Each package of the state that is not in the archive must be listed as missing, or as next to the archive.
         if &missing | &index.packages != unread_packages {
             return Err(BackupError::Incomplete);
@@ -141,7 +141,7 @@ impl ClusterBackup {
         let key = match (&self.index.key, passphrase) {
             (AuthorityKey::Plain(key), _) => key.reveal().to_owned(),
             (AuthorityKey::Locked(locked), Some(passphrase)) => {
-                sealer_of(passphrase, &locked.salt)?.open(KEY, &locked.key.0).map_err(|_| BackupError::Passphrase)?
+                sealer_of(passphrase, &locked.salt)?.open(AUTHORITY_SEAL_NAME, &locked.key.0).map_err(|_| BackupError::Passphrase)?
             }
             (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
         };
@@ -172,7 +172,7 @@ impl ClusterBackup {
 type NextFile<'a, R> = Option<io::Result<tar::Entry<'a, R>>>;
 
 pub(super) fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, BackupError> {
-    let text = small_file(file, INDEX).map_err(|_| BackupError::NotABackup)?;
+    let text = small_file(file, INDEX_FILE).map_err(|_| BackupError::NotABackup)?;
     let index: serde_json::Value = serde_json::from_slice(&text).map_err(|_| BackupError::NotABackup)?;
     match index["format"].as_u64() {
         Some(format) if format > u64::from(FORMAT) => Err(BackupError::Format(format)),

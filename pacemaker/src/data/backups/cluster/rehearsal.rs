@@ -24,7 +24,7 @@ pub struct ApplicationOutcome {
     pub name: String,
     /// False if the package of its current release is missing.
     pub has_code: bool,
-    /// Its own services.
+    /// The application's own services.
     pub services: Vec<ServiceOutcome>,
 }
 

@@ -20,7 +20,7 @@ use pacemaker_core::records::cluster::ClusterBackup;
 use super::fetch::{OpenedBackup, packages_of, read_archive};
 use super::read::BackupError;
 use super::write::{BackupWriter, Snapshot, head, tail};
-use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES, archive_object, folder, is_archive, package_object};
+use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES_DIRECTORY, archive_object, folder, is_archive, package_object};
 use crate::data::BackupRunner;
 use crate::data::bucket::BucketStore;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -213,7 +213,7 @@ impl ScheduledBackups {
         let objects = store.list(&folder(&cluster)).await?;
 
         let is_old = |object: &&UnknownBackup| wall_clock().since(object.at) > UNUSED_AGE_MIN;
-        let prefix = format!("{}/{PACKAGES}", folder(&cluster));
+        let prefix = format!("{}/{PACKAGES_DIRECTORY}", folder(&cluster));
         let mut unused: BTreeSet<String> = objects
             .iter()
             .filter(is_old)

@@ -12,7 +12,7 @@ use node::tls::wall_clock;
 use pacemaker_raft::{Proposer, Replica};
 use parking_lot::Mutex;
 
-use super::{AuthorityKey, BackupIndex, INDEX, MISSING, PACKAGES, STATE, WHOLE_FORMAT, signature};
+use super::{AuthorityKey, BackupIndex, INDEX_FILE, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY, STATE_FILE, WHOLE_FORMAT, signature};
 use crate::auth::authority::Authority;
 use crate::services::Content;
 use crate::storage::blobs::{Packages, PinGuard};
@@ -114,27 +114,27 @@ impl BackupWriter {
 
 /// The part of an archive before its packages.
 pub(super) fn head(index: &BackupIndex, state: Bytes) -> io::Result<Content> {
-    let index = small_file(INDEX, serde_json::to_vec_pretty(index)?.into())?;
-    Ok(index.chain(small_file(STATE, state)?).boxed())
+    let index = small_file(INDEX_FILE, serde_json::to_vec_pretty(index)?.into())?;
+    Ok(index.chain(small_file(STATE_FILE, state)?).boxed())
 }
 
 /// The part of an archive after its packages.
 pub(super) fn tail(missing: &BTreeSet<Digest>) -> io::Result<Content> {
-    let list = small_file(MISSING, serde_json::to_vec(missing)?.into())?;
+    let list = small_file(MISSING_PACKAGES_FILE, serde_json::to_vec(missing)?.into())?;
     Ok(list.chain(zeros(2 * BLOCK_BYTES)).boxed())
 }
 
 /// A package in an archive.
 pub(super) fn package_file(package: &PackageReference, bytes: Content) -> io::Result<Content> {
-    file(&format!("{PACKAGES}{}", package.digest), package.size, bytes)
+    archive_entry(&format!("{PACKAGES_DIRECTORY}{}", package.digest), package.size, bytes)
 }
 
 fn small_file(name: &str, bytes: Bytes) -> io::Result<Content> {
-    file(name, bytes.len() as u64, stream::iter([Ok(bytes)]).boxed())
+    archive_entry(name, bytes.len() as u64, stream::iter([Ok(bytes)]).boxed())
 }
 
 /// A file with its header and padding.
-fn file(name: &str, size: u64, bytes: Content) -> io::Result<Content> {
+fn archive_entry(name: &str, size: u64, bytes: Content) -> io::Result<Content> {
     let mut header = tar::Header::new_gnu();
     header.set_path(name)?;
     header.set_size(size);

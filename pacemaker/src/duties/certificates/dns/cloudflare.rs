@@ -5,9 +5,9 @@ use std::io;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{Change, Record, TTL, Zone, refusal};
+use super::{Change, Record, RECORD_TTL_SECONDS, Zone, refusal};
 
-const API: &str = "https://api.cloudflare.com/client/v4";
+const API_URL: &str = "https://api.cloudflare.com/client/v4";
 
 pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::Result<()> {
     let zones = call_api(zone, Method::GET, &format!("/zones?name={}", zone.name), None).await?;
@@ -31,7 +31,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
                 "type": record.kind(),
                 "name": record.name,
                 "content": record.content(),
-                "ttl": TTL,
+                "ttl": RECORD_TTL_SECONDS,
                 "proxied": is_proxied,
             });
             call_api(zone, Method::POST, &records_path, Some(new_record)).await?;
@@ -46,7 +46,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
 
 /// Sends a request, and returns the `result` of its response.
 async fn call_api(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
-    let (status, response) = zone.request(method, zone.url(API, path), body).await?;
+    let (status, response) = zone.request(method, zone.url(API_URL, path), body).await?;
     if !status.is_success() || response["success"] == false {
         return Err(refusal(status, &response["errors"][0]["message"]));
     }

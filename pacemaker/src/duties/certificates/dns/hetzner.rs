@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Change, Record, Zone, refusal};
 
-const API: &str = "https://api.hetzner.cloud/v1";
+const API_URL: &str = "https://api.hetzner.cloud/v1";
 /// The time between two questions about a change in progress.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to ask. Changes take a few seconds.
@@ -23,7 +23,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     let set = format!("/zones/{}/rrsets/{name}/{}", zone.name, record.kind());
 
     // An administrator may have made the same change by hand.
-    let (status, response) = zone.request(Method::GET, zone.url(API, &set), None).await?;
+    let (status, response) = zone.request(Method::GET, zone.url(API_URL, &set), None).await?;
     let is_new_set = status == http::StatusCode::NOT_FOUND;
     let knows_values = status.is_success() || is_new_set;
     let has_value =
@@ -37,7 +37,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     let mut body = json!({ "records": [{ "value": record.content() }] });
     // A TTL that differs from the TTL of existing values is refused.
     if is_new_set {
-        body["ttl"] = super::TTL.into();
+        body["ttl"] = super::RECORD_TTL_SECONDS.into();
     }
     let mut action = call_api(zone, Method::POST, &path, Some(body)).await?;
 
@@ -58,7 +58,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
 
 /// Sends a request, and returns the `action` of its response.
 async fn call_api(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
-    let (status, response) = zone.request(method, zone.url(API, path), body).await?;
+    let (status, response) = zone.request(method, zone.url(API_URL, path), body).await?;
     if !status.is_success() {
         return Err(refusal(status, &response["error"]["message"]));
     }

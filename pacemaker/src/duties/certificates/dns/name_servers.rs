@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{Record, Zone};
 
-const PORT: u16 = 53;
+const DNS_PORT: u16 = 53;
 /// The longest wait for one response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a record may take to reach all name servers. Providers promise a minute or two.
@@ -69,7 +69,7 @@ async fn servers_of(zone: &Zone) -> io::Result<Vec<SocketAddr>> {
         servers.push(primary);
         primary
     } else {
-        resolver().await?
+        read_system_resolver().await?
     };
 
     for data in look_up(source, &zone.name, RecordType::NS).await? {
@@ -81,13 +81,13 @@ async fn servers_of(zone: &Zone) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// This machine's first resolver.
-async fn resolver() -> io::Result<SocketAddr> {
+async fn read_system_resolver() -> io::Result<SocketAddr> {
     let settings = tokio::fs::read_to_string("/etc/resolv.conf").await?;
     settings
         .lines()
         .find_map(|line| {
             let address = line.strip_prefix("nameserver")?.split_whitespace().next()?;
-            Some(SocketAddr::new(address.parse().ok()?, PORT))
+            Some(SocketAddr::new(address.parse().ok()?, DNS_PORT))
         })
         .ok_or_else(|| io::Error::other("this machine has no resolver"))
 }
@@ -134,7 +134,7 @@ pub(super) async fn address_of(server: &str) -> io::Result<SocketAddr> {
     let mut addresses: Vec<SocketAddr> = if server.parse::<IpAddr>().is_err() && server.contains(':') {
         lookup_host(server).await?.collect()
     } else {
-        lookup_host((server, PORT)).await?.collect()
+        lookup_host((server, DNS_PORT)).await?.collect()
     };
 
     // More machines have a route for IPv4.

@@ -12,10 +12,10 @@ use hickory_proto::rr::{self, RData, RecordSet, TSigner};
 use node::tls::wall_clock;
 
 use super::name_servers::{address_of, exchange, name};
-use super::{Change, Record, TTL, Zone};
+use super::{Change, Record, RECORD_TTL_SECONDS, Zone};
 
 /// How far the server's clock may differ, in seconds, as RFC 8945 recommends.
-const FUDGE: u16 = 300;
+const FUDGE_SECONDS: u16 = 300;
 
 /// A name server, and the key that it expects.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ pub(super) async fn change(
         Ok(address) => address.into(),
         Err(_) => RData::TXT(TXT::try_new(std::iter::once(record.value.as_bytes())).map_err(io::Error::other)?),
     };
-    let set = RecordSet::from(rr::Record::from_rdata(name(&record.name)?, TTL, data));
+    let set = RecordSet::from(rr::Record::from_rdata(name(&record.name)?, RECORD_TTL_SECONDS, data));
     let mut update = match change {
         Change::Add => append(set, name(&zone.name)?, false, false),
         Change::Remove => delete_by_rdata(set, name(&zone.name)?, false),
@@ -72,5 +72,5 @@ fn signer(zone: &Zone, key_id: &str, algorithm: &str) -> io::Result<TSigner> {
     };
 
     let key = STANDARD.decode(zone.secret.reveal()).map_err(|_| io::Error::other("the key is not valid base64"))?;
-    TSigner::new(key, algorithm, name(key_id)?, FUDGE).map_err(io::Error::other)
+    TSigner::new(key, algorithm, name(key_id)?, FUDGE_SECONDS).map_err(io::Error::other)
 }

@@ -5,22 +5,22 @@ use std::io;
 use quick_xml::escape::escape;
 use reqwest::Method;
 
-use super::{Change, Record, TTL, Zone};
+use super::{Change, Record, RECORD_TTL_SECONDS, Zone};
 use crate::aws::{AwsRequest, texts};
 
-const API: &str = "https://route53.amazonaws.com";
+const API_URL: &str = "https://route53.amazonaws.com";
 /// The version of the API, in paths and in its XML namespace.
-const VERSION: &str = "2013-04-01";
+const API_VERSION: &str = "2013-04-01";
 /// The service is global, and its requests are signed for this region.
-const REGION: &str = "us-east-1";
+const SIGNING_REGION: &str = "us-east-1";
 
 pub(super) async fn change(zone: &Zone, key_id: &str, change: Change, record: &Record) -> io::Result<()> {
     let call_api = async |method, path: String, body| {
         let request = AwsRequest {
             service: "route53",
-            region: REGION,
+            region: SIGNING_REGION,
             method,
-            url: zone.url(API, &format!("/{VERSION}{path}")),
+            url: zone.url(API_URL, &format!("/{API_VERSION}{path}")),
             body,
             ignored_code: "",
         };
@@ -49,7 +49,8 @@ fn public_zone(list: &str, name: &str) -> Option<String> {
     texts(zone, "Id").pop()
 }
 
-/// The request that changes a record, if it needs one. `list` has its values, or else the next record of the zone.
+/// The request that changes a record; none if nothing needs to change. `list` contains the record's current values or,
+/// if the record does not exist, the next record of the zone.
 fn change_request(list: &str, change: Change, record: &Record) -> Option<String> {
     // Responses have an escape code in place of `*`.
     let name = texts(list, "Name").concat().replace("\\052", "*");
@@ -67,13 +68,13 @@ fn change_request(list: &str, change: Change, record: &Record) -> Option<String>
 
     let value = |value| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(value));
     Some(format!(
-        "<ChangeResourceRecordSetsRequest xmlns=\"{API}/doc/{VERSION}/\"><ChangeBatch><Changes><Change>\
+        "<ChangeResourceRecordSetsRequest xmlns=\"{API_URL}/doc/{API_VERSION}/\"><ChangeBatch><Changes><Change>\
          <Action>{action}</Action><ResourceRecordSet><Name>{}.</Name><Type>{}</Type><TTL>{}</TTL>\
          <ResourceRecords>{}</ResourceRecords></ResourceRecordSet></Change></Changes></ChangeBatch>\
          </ChangeResourceRecordSetsRequest>",
         record.name,
         record.kind(),
-        ttl.unwrap_or_else(|| TTL.to_string()),
+        ttl.unwrap_or_else(|| RECORD_TTL_SECONDS.to_string()),
         values.into_iter().map(value).collect::<String>(),
     ))
 }

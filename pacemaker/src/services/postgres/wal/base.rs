@@ -10,7 +10,7 @@ use super::{LogState, PARTS_IN_FLIGHT, WalReader, encode, number, query, ranges}
 use crate::services::Content;
 
 /// Lists the data directory, without what a server creates again or must not find. Files may vanish meanwhile.
-const FILES: &str = "\
+const FILES_QUERY: &str = "\
 WITH RECURSIVE files (path, size, isdir) AS (
     SELECT ''::text, 0::bigint, true
     UNION ALL
@@ -36,7 +36,7 @@ impl WalReader {
         let start = number(&self.row(&start_query).await?, 0) / self.segment_bytes * self.segment_bytes;
 
         let parts =
-            query(&self.client, FILES, &[]).await?.into_iter().flat_map(|file| parts(file.get(0), number(&file, 1)));
+            query(&self.client, FILES_QUERY, &[]).await?.into_iter().flat_map(|file| split_into_parts(file.get(0), number(&file, 1)));
         let reader = self.clone();
         let files = stream::iter(parts).map(move |part| {
             let reader = reader.clone();
@@ -70,7 +70,7 @@ impl WalReader {
 }
 
 /// The parts of a file. An empty file or a directory has one part too.
-fn parts(path: String, size: u64) -> Vec<FilePart> {
+fn split_into_parts(path: String, size: u64) -> Vec<FilePart> {
     ranges(0..size.max(1))
         .map(move |range| FilePart { path: path.clone(), size, offset: range.start, length: range.end - range.start })
         .collect()

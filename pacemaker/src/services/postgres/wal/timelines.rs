@@ -16,7 +16,8 @@ impl WalReader {
         self.forks().find_map(|(timeline, end)| (lineage == format!("{system}/{timeline}")).then_some(end))
     }
 
-    /// What an archive that ends at this position in an earlier timeline needs to continue in this timeline.
+    /// The content that lets an archive continue in this timeline, if the archive ends at `position` in an earlier
+    /// timeline.
     pub(crate) fn timeline_switch(&self, position: u64) -> Content {
         let history = FilePart {
             path: format!("pg_wal/{}.history", self.timeline),

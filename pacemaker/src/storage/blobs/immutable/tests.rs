@@ -23,7 +23,7 @@ async fn upload_in_parts_becomes_one_package() {
     store.make_durable(&digest).await.unwrap();
     assert_eq!(store.size(&digest).await.unwrap(), Some(12));
     assert_eq!(put(&store, &digest, 0, 12, &[b"hello, world"]).await.unwrap(), UploadProgress::AlreadyStored);
-    assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
+    assert_eq!(names(&directory, PARTIAL_DIRECTORY), Vec::<String>::new());
     assert!(store.contains(&digest));
 }
 
@@ -38,7 +38,7 @@ async fn upload_with_the_wrong_content_leaves_nothing_behind() {
     assert!(matches!(error, ReceiveError::TooLong(5)));
 
     assert_eq!(store.size(&digest).await.unwrap(), None);
-    assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
+    assert_eq!(names(&directory, PARTIAL_DIRECTORY), Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -59,10 +59,10 @@ async fn abandoned_uploads_and_unreferenced_packages_expire() {
     let [old, young] = ["old", "young"].map(|name| Digest::of(name.as_bytes()));
     put(&store, &old, 0, 3, &[b"o"]).await.unwrap();
     put(&store, &young, 0, 5, &[b"y"]).await.unwrap();
-    age(&store.partial(&old), PARTIAL_MAX_AGE);
+    set_age(&store.partial(&old), PARTIAL_MAX_AGE);
     let leftover = directory.path().join("packages/partial/abc.removed");
     fs::write(&leftover, "of an earlier release").unwrap();
-    age(&leftover, PARTIAL_MAX_AGE);
+    set_age(&leftover, PARTIAL_MAX_AGE);
 
     let contents = ["named", "recent", "counted on", "needless"];
     let [referenced, recent, pinned, unused] = contents.map(|name| Digest::of(name.as_bytes()));
@@ -70,14 +70,14 @@ async fn abandoned_uploads_and_unreferenced_packages_expire() {
         let length = content.len() as u64;
         put(&store, digest, 0, length, &[content.as_bytes()]).await.unwrap();
         if *digest != recent {
-            age(&store.final_path(digest), GRACE);
+            set_age(&store.final_path(digest), GRACE);
         }
     }
 
     let guard = store.pin(&pinned);
     store.collect(|digest| *digest == referenced).unwrap();
 
-    assert_eq!(names(&directory, PARTIAL), [young.to_string()]);
+    assert_eq!(names(&directory, PARTIAL_DIRECTORY), [young.to_string()]);
     let retained = BTreeSet::from([referenced.clone(), recent.clone(), pinned]);
     assert_eq!(store.stored(), retained);
     assert_eq!(store.size(&unused).await.unwrap(), None);
@@ -151,7 +151,7 @@ fn flip_a_bit(path: &Path, position: u64) {
 }
 
 /// Sets the age of a file.
-fn age(path: &Path, age: Duration) {
+fn set_age(path: &Path, age: Duration) {
     let file = fs::File::options().write(true).open(path).unwrap();
     file.set_modified(SystemTime::now() - age).unwrap();
 }

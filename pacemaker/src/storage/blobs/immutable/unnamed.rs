@@ -9,7 +9,7 @@ use common::assignment::PackageReference;
 use common::digest::Hasher;
 use futures_util::{Stream, StreamExt as _, stream};
 
-use super::{PARTIAL, ReceiveError, Store};
+use super::{PARTIAL_DIRECTORY, ReceiveError, Store};
 use crate::auth::random::random_key;
 use crate::storage::blobs::disk::blocking;
 use crate::storage::blobs::disk_space;
@@ -26,7 +26,7 @@ struct UnnamedFile {
     hasher: Hasher,
     length: u64,
     /// The length up to which the disk has room.
-    checked: u64,
+    checked_length: u64,
 }
 
 impl Store {
@@ -61,15 +61,15 @@ impl Store {
 impl UnnamedFile {
     fn begin(store: Store) -> io::Result<Self> {
         let name = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
-        let path = store.inner.directory.join(PARTIAL).join(name);
-        Ok(Self { file: File::create_new(&path)?, store, path, hasher: Hasher::default(), length: 0, checked: 0 })
+        let path = store.inner.directory.join(PARTIAL_DIRECTORY).join(name);
+        Ok(Self { file: File::create_new(&path)?, store, path, hasher: Hasher::default(), length: 0, checked_length: 0 })
     }
 
     fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {
         self.length += chunk.len() as u64;
-        if self.length > self.checked {
+        if self.length > self.checked_length {
             disk_space::check(&self.store.inner.directory, "backup", SPACE_CHECK_BYTES)?;
-            self.checked = self.length + SPACE_CHECK_BYTES;
+            self.checked_length = self.length + SPACE_CHECK_BYTES;
         }
 
         self.file.write_all(chunk)?;

@@ -11,7 +11,7 @@ use reqwest::{RequestBuilder, Response};
 use tokio::time::Instant;
 
 use super::{CHUNK_MAX_BYTES, CompleteLogs, JOB_LOG_MAX_BYTES, JobLogs, ShareError};
-use crate::consensus::peer_requests::{FORWARDED, Group, LOG_LENGTH, Peer, job_log_path};
+use crate::consensus::peer_requests::{FORWARDED_HEADER, Group, LOG_LENGTH, Peer, job_log_path};
 use crate::storage::blobs::growing::AppendError;
 use crate::storage::blobs::majority::majority;
 
@@ -52,7 +52,7 @@ impl JobLogs {
         let request = peers.request(leader, Method::POST, &path).ok()?;
         let response = request
             .query(&[("offset", offset)])
-            .header(FORWARDED, "true")
+            .header(FORWARDED_HEADER, "true")
             .timeout(FORWARD_TIMEOUT)
             .body(chunk)
             .send()

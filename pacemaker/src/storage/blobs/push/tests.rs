@@ -33,7 +33,7 @@ async fn interrupted_push_to_a_peer_is_resumed() {
     let (_directory, store) = store();
     let package = put(&store).await;
     // Half of the rest arrives each time, so the peer always makes progress.
-    let peer = FakePeer::start(PeerBehavior::BreaksOff(3 + ATTEMPTS)).await;
+    let peer = FakePeer::start(PeerBehavior::BreaksOff(3 + ATTEMPTS_MAX)).await;
     let pushes = Pushes::new(store, group(&[peer.address]));
 
     timeout(TIME_LIMIT, pushes.to_majority(&package)).await.unwrap().unwrap();
