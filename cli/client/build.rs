@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::{env, fs, io};
 
-const CATALOG: &str = "../../manifests/catalog";
+const CATALOG_DIRECTORY: &str = "../../manifests/catalog";
 
 fn main() -> io::Result<()> {
-    println!("cargo::rerun-if-changed={CATALOG}");
+    println!("cargo::rerun-if-changed={CATALOG_DIRECTORY}");
 
     let mut entries = Vec::new();
-    for entry in fs::read_dir(CATALOG)? {
+    for entry in fs::read_dir(CATALOG_DIRECTORY)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "yml") {
             entries.push(format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?})),"));

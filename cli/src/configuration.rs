@@ -22,14 +22,14 @@ use self::flags::{ConfigurationArguments, NodeArguments};
 /// The default locations; the first file that exists is read.
 const DEFAULT_PATHS: [&str; 2] = ["/etc/paasmaker/paasmaker.yml", "/etc/paasmaker/paasmaker.yaml"];
 /// The keys whose values may be mappings.
-const TAGS: &str = "tags";
-const LIMITS: &str = "default_limits";
+const TAGS_KEY: &str = "tags";
+const LIMITS_KEY: &str = "default_limits";
 /// The largest file that is read; a file with every key has two kilobytes.
 const FILE_MAX_BYTES: u64 = 256 * 1024;
 /// The default data directory.
 const DEFAULT_DATA_DIRECTORY: &str = "/var/lib/paasmaker";
 
-/// The settings of flags and variables, then those of the file.
+/// Loads the settings. Flags and variables take precedence over the configuration file.
 pub(crate) fn settings(configuration: &ConfigurationArguments, overrides: NodeSettings) -> CommandResult<NodeSettings> {
     let file = match &configuration.config {
         Some(path) => read(path)?,
@@ -111,11 +111,11 @@ fn parse_setting(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeS
         }
         SettingValue::List(texts) if is_repeatable => texts.as_slice(),
         SettingValue::List(_) => return Err("found a list; one value is allowed".to_owned()),
-        SettingValue::Map(tags) if setting.key == TAGS => {
+        SettingValue::Map(tags) if setting.key == TAGS_KEY => {
             let tag = |(key, value): (&String, &serde_json::Value)| NodeTag { key: key.clone(), value: value.clone() };
             return Ok(NodeSettings { tags: tags.iter().map(tag).collect(), ..NodeSettings::default() });
         }
-        SettingValue::Map(limits) if setting.key == LIMITS => {
+        SettingValue::Map(limits) if setting.key == LIMITS_KEY => {
             let plain = |value: &serde_json::Value| match value {
                 serde_json::Value::String(text) => text.clone(),
                 other => other.to_string(),

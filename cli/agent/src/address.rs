@@ -170,8 +170,8 @@ mod tests {
     use super::*;
 
     /// An address that no machine has.
-    const LOST: &str = "192.0.2.7:4999";
-    const CLUSTER: &str = "https://127.0.0.1:1";
+    const LOST_ADDRESS: &str = "192.0.2.7:4999";
+    const CLUSTER_URL: &str = "https://127.0.0.1:1";
 
     fn endpoint(text: &str) -> Endpoint {
         text.parse().unwrap()
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn detected_address_is_kept_while_the_machine_still_has_it() {
         let configured = ConfiguredAddresses::default();
-        let peers = [CLUSTER.to_owned()];
+        let peers = [CLUSTER_URL.to_owned()];
         let home = endpoint("127.0.0.7:4999");
 
         let detected = configured.find(Some(&home), &peers).unwrap();
@@ -200,22 +200,22 @@ mod tests {
 
     #[test]
     fn lost_address_is_detected_again_from_the_route_to_the_cluster() {
-        let peers = [format!("https://{LOST}"), CLUSTER.to_owned()];
+        let peers = [format!("https://{LOST_ADDRESS}"), CLUSTER_URL.to_owned()];
 
-        let moved = ConfiguredAddresses::default().detect_change(&endpoint(LOST), &advertised(LOST), &peers);
+        let moved = ConfiguredAddresses::default().detect_change(&endpoint(LOST_ADDRESS), &advertised(LOST_ADDRESS), &peers);
 
         assert_eq!(moved, Some(advertised("127.0.0.1:4999")));
     }
 
     #[test]
     fn configured_addresses_are_never_replaced() {
-        let peers = [CLUSTER.to_owned()];
-        let configured = ConfiguredAddresses { advertise: Some(endpoint(LOST)), instance_address: None };
-        assert_eq!(configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers), None);
+        let peers = [CLUSTER_URL.to_owned()];
+        let configured = ConfiguredAddresses { advertise: Some(endpoint(LOST_ADDRESS)), instance_address: None };
+        assert_eq!(configured.detect_change(&endpoint(LOST_ADDRESS), &advertised(LOST_ADDRESS), &peers), None);
 
         let configured = ConfiguredAddresses { advertise: None, instance_address: Some("192.0.2.7".parse().unwrap()) };
-        let moved = configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers).unwrap();
+        let moved = configured.detect_change(&endpoint(LOST_ADDRESS), &advertised(LOST_ADDRESS), &peers).unwrap();
         assert_eq!(moved.advertise, endpoint("127.0.0.1:4999"));
-        assert_eq!(moved.instances, advertised(LOST).instances);
+        assert_eq!(moved.instances, advertised(LOST_ADDRESS).instances);
     }
 }

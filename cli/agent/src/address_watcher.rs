@@ -36,7 +36,7 @@ pub(crate) struct AddressWatcher {
     pub(crate) original: Endpoint,
     /// The current addresses.
     pub(crate) current: AdvertisedAddresses,
-    /// Tells the heart, if there is one.
+    /// Sends the new address for instances to the heart, if the node has a heart.
     pub(crate) instance_address: Option<watch::Sender<IpAddr>>,
 }
 

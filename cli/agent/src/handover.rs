@@ -14,9 +14,9 @@ use std::path::Path;
 
 use sd_notify::NotifyState;
 
-const FILE: &str = "handover";
+const HANDOVER_FILE: &str = "handover";
 /// The name of the listeners in systemd.
-const NAME: NotifyState<'_> = NotifyState::FdName("router");
+const LISTENERS_FD_NAME: NotifyState<'_> = NotifyState::FdName("router");
 
 /// The listeners of an agent, which the next agent can take over until this value is dropped.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct HeldListeners {
 /// If the system does not allow it, or another process already holds them.
 pub fn hold(data: &Path, agent: u32, ports: &[u16]) -> io::Result<HeldListeners> {
     let listeners = host::listeners_of(agent, |address| ports.contains(&address.port()))?;
-    let mut lock = File::options().create(true).append(true).open(data.join(FILE))?;
+    let mut lock = File::options().create(true).append(true).open(data.join(HANDOVER_FILE))?;
     lock.try_lock()?;
     lock.set_len(0)?;
     write!(lock, "{}", std::process::id())?;
@@ -40,7 +40,7 @@ pub fn hold(data: &Path, agent: u32, ports: &[u16]) -> io::Result<HeldListeners>
 
 /// The process that holds the listeners of the previous agent, if there is one.
 pub(crate) fn holder(data: &Path) -> Option<u32> {
-    let path = data.join(FILE);
+    let path = data.join(HANDOVER_FILE);
     // Without the lock, the ID belongs to a process that has ended.
     match File::open(&path).ok()?.try_lock_shared() {
         Err(TryLockError::WouldBlock) => fs::read_to_string(path).ok()?.parse().ok(),
@@ -56,7 +56,7 @@ impl StoredListeners {
     /// the next start succeeds.
     pub(crate) fn claim() -> Self {
         let claimed = sd_notify::listen_fds().and_then(|listeners| {
-            sd_notify::notify(&[NotifyState::FdStoreRemove, NAME])?;
+            sd_notify::notify(&[NotifyState::FdStoreRemove, LISTENERS_FD_NAME])?;
             Ok(listeners.collect())
         });
         Self(
@@ -78,7 +78,7 @@ impl StoredListeners {
             let listeners = host::listeners_of(std::process::id(), |address| ports.contains(&address.port()))?;
             listeners
                 .iter()
-                .try_for_each(|listener| sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[listener.as_fd()]))
+                .try_for_each(|listener| sd_notify::notify_with_fds(&[NotifyState::FdStore, LISTENERS_FD_NAME], &[listener.as_fd()]))
         };
 
         if std::env::var_os("NOTIFY_SOCKET").is_some()

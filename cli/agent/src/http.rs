@@ -41,7 +41,7 @@ use crate::statistics::Statistics;
 const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Where the pacemaker reports that it is ready.
-const READYZ: &str = "/readyz";
+const READINESS_PATH: &str = "/readyz";
 
 /// How long a request waits for a role that is starting, such as a pacemaker that replays its log. Less than clients
 /// wait for a response.
@@ -52,13 +52,13 @@ pub(crate) type Metrics = Arc<dyn Fn(Names) -> String + Send + Sync>;
 
 /// The machine behind a port.
 pub(crate) struct Machine {
-    /// Its identity; `None` without certificates.
+    /// The node's TLS identity; `None` without certificates.
     pub(crate) tls: Option<Tls>,
     /// The pacemakers, which check tokens.
     pub(crate) pacemakers: Client,
-    /// Its data directory.
+    /// The node's data directory.
     pub(crate) data: PathBuf,
-    /// Its statistics.
+    /// The node's statistics.
     pub(crate) statistics: Statistics,
     /// Decides who may read the statistics and check the disk.
     pub(crate) gate: Gate,
@@ -95,7 +95,7 @@ struct Role {
 
 impl ServedRoutes {
     /// Adds a running role, or removes it with `None`.
-    fn change(&mut self, name: &'static str, role: Option<Role>) {
+    fn set_role(&mut self, name: &'static str, role: Option<Role>) {
         self.roles.retain(|role| role.name != name);
         self.expected.retain(|expected| *expected != name);
         self.missing.retain(|missing| *missing != name);
@@ -130,12 +130,12 @@ impl Port {
     /// Adds a role that has started.
     pub(crate) fn add(&self, role: &'static str, routes: Router, metrics: Metrics) {
         let started = Role { name: role, routes, metrics };
-        self.served.send_modify(|served| served.change(role, Some(started)));
+        self.served.send_modify(|served| served.set_role(role, Some(started)));
     }
 
     /// Removes a role that has failed and will be restarted.
     pub(crate) fn remove(&self, role: &'static str) {
-        self.served.send_modify(|served| served.change(role, None));
+        self.served.send_modify(|served| served.set_role(role, None));
     }
 
     /// Adds metrics of the machine.
@@ -174,7 +174,7 @@ impl Port {
         let fallback_port = self;
         let routes = Router::new()
             .route("/healthz", get(move || async move { health_port.health() }))
-            .route(READYZ, get(move |request: Request| async move { ready_port.readiness(request).await }))
+            .route(READINESS_PATH, get(move |request: Request| async move { ready_port.check_readiness(request).await }))
             .route(
                 "/metrics",
                 get(move |headers: HeaderMap| async move { metrics_port.metrics(readers.access_for(&headers).await) }),
@@ -196,11 +196,11 @@ impl Port {
     }
 
     /// Forwards the request to the pacemaker once the node has done everything else.
-    async fn readiness(&self, request: Request) -> Response {
+    async fn check_readiness(&self, request: Request) -> Response {
         let mut changes = self.served.subscribe();
         let is_deferred = timeout(START_LIMIT, changes.wait_for(|served| !served.is_deferred)).await.is_err();
         if is_deferred {
-            return starting(READYZ);
+            return still_starting_response(READINESS_PATH);
         }
         self.dispatch(request).await
     }
@@ -237,7 +237,7 @@ impl Port {
             let returned = returned.lock().take();
             match returned {
                 Some(returned) if !served.expected.is_empty() => request = returned,
-                Some(_) if !served.missing.is_empty() => return starting(&path),
+                Some(_) if !served.missing.is_empty() => return still_starting_response(&path),
                 Some(returned) => {
                     return pacemaker::not_found_page(&returned).unwrap_or_else(|| not_found(&path));
                 }
@@ -245,7 +245,7 @@ impl Port {
             }
 
             if timeout(START_LIMIT, changes.changed()).await.is_err() {
-                return starting(&path);
+                return still_starting_response(&path);
             }
         }
     }
@@ -276,7 +276,7 @@ async fn return_unrouted(request: Request) -> Response {
     response
 }
 
-fn starting(path: &str) -> Response {
+fn still_starting_response(path: &str) -> Response {
     problem(
         StatusCode::SERVICE_UNAVAILABLE,
         "starting",

@@ -18,9 +18,9 @@ use crate::settings::NodeSettings;
 
 /// How long to keep asking if no pacemaker responds or can accept the machine: enough for some elections, and for the
 /// start of a cluster. After that, the supervisor decides.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts.
-const INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const ACTION: &str = "join the cluster";
 
 /// The roles to try if `roles` is not set and the token does not grant all three. A token does not show its roles, and
@@ -78,8 +78,8 @@ async fn request_join(
     token: &JoinToken,
     description: &NodeDescription,
 ) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut interval = tokio::time::interval(INTERVAL);
+    let deadline = Instant::now() + JOIN_TIMEOUT;
+    let mut interval = tokio::time::interval(RETRY_INTERVAL);
     let mut has_warned = false;
 
     loop {
@@ -92,7 +92,7 @@ async fn request_join(
                         error = error_chain(&error),
                         endpoints = ?token.endpoints,
                         "could not join the cluster: retrying for up to {}s",
-                        TIMEOUT.as_secs()
+                        JOIN_TIMEOUT.as_secs()
                     );
                 }
             }

@@ -34,7 +34,7 @@ use crate::statistics::Statistics;
 const ROUTER_DRAIN_LIMIT: Duration = Duration::from_secs(5);
 
 /// The directory of the agent's configuration, which may contain a join token.
-const CONFIGURATION: &str = "/etc/paasmaker";
+const CONFIGURATION_DIRECTORY: &str = "/etc/paasmaker";
 
 /// The inputs of a node that are not in its data directory.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl RunningNode {
         renew_if_due(&directory, &tls);
 
         let listener = bind(plan.listen)?;
-        let pacemakers = pacemakers(&directory, &plan)?;
+        let pacemakers = pacemaker_addresses(&directory, &plan)?;
         let client = Client::with_tls(&pacemakers, &tls).map_err(|error| {
             let reason = Reason::Api { url: pacemakers.join(", "), source: Box::new(error) };
             Error::new("reach the pacemakers", reason)
@@ -114,7 +114,7 @@ impl RunningNode {
         start.serve(listener);
         start.start_roles(stored_listeners).await?;
         start.start_membership()?;
-        start.running()
+        start.into_running_node()
     }
 }
 
@@ -149,10 +149,10 @@ impl Start<'_> {
         }
 
         if self.plan.roles.contains(&Role::Heart) {
-            self.heart().await?;
+            self.start_heart().await?;
         }
         if self.plan.roles.contains(&Role::Router) {
-            self.router(stored_listeners.holder()).await?;
+            self.start_router(stored_listeners.holder()).await?;
         }
 
         let ports: Vec<u16> =
@@ -160,12 +160,12 @@ impl Start<'_> {
         stored_listeners.replace(&ports);
 
         if self.plan.roles.contains(&Role::Pacemaker) {
-            self.pacemaker().await?;
+            self.start_pacemaker().await?;
         }
         Ok(())
     }
 
-    async fn heart(&mut self) -> Result<(), Error> {
+    async fn start_heart(&mut self) -> Result<(), Error> {
         let mut config = heart::Config::new(
             self.identity.node,
             self.directory.role("heart"),
@@ -179,13 +179,13 @@ impl Start<'_> {
         config.max_builds = self.plan.builds.at_once;
         config.pause = self.starter.roles.pause();
         config.sandboxes = self.plan.sandboxes.clone();
-        let private_directories = [self.directory.path(), Path::new(CONFIGURATION)];
+        let private_directories = [self.directory.path(), Path::new(CONFIGURATION_DIRECTORY)];
         config.sandboxes.hidden = private_directories.map(Path::to_owned).into();
-        self.instance_address = Some(self.starter.heart(config).await?);
+        self.instance_address = Some(self.starter.start_heart(config).await?);
         Ok(())
     }
 
-    async fn router(&mut self, holder: Option<u32>) -> Result<(), Error> {
+    async fn start_router(&mut self, holder: Option<u32>) -> Result<(), Error> {
         let mut config = router::Config::new(self.identity.node, self.directory.role("router"), self.client.clone());
         config.cluster.clone_from(&self.identity.cluster);
         config.listen = self.plan.router;
@@ -196,13 +196,13 @@ impl Start<'_> {
         config.drain_limit = ROUTER_DRAIN_LIMIT;
         config.api =
             Some(api_proxy::open(&self.client, Some(&self.tls), &self.plan.trusted_clients, self.starter.roles).await?);
-        self.starter.router(config).await
+        self.starter.start_router(config).await
     }
 
-    async fn pacemaker(&mut self) -> Result<(), Error> {
+    async fn start_pacemaker(&mut self) -> Result<(), Error> {
         let record = self.directory.record()?;
         let initial = self.directory.initial_settings()?;
-        let authority = authority(&self.directory)?;
+        let authority = load_authority(&self.directory)?;
         let is_founder = initial.is_some();
         // Pacemakers that have joined receive the settings with the replicated state.
         let initial = match initial {
@@ -244,7 +244,7 @@ impl Start<'_> {
             self.starter.supervised_pacemaker(config).await;
             return Ok(());
         }
-        self.starter.pacemaker(config).await
+        self.starter.start_pacemaker(config).await
     }
 
     /// Starts the tasks that keep the node in its cluster.
@@ -286,7 +286,7 @@ impl Start<'_> {
         Ok(())
     }
 
-    fn running(self) -> Result<RunningNode, Error> {
+    fn into_running_node(self) -> Result<RunningNode, Error> {
         let router =
             self.plan.roles.contains(&Role::Router).then(|| format!("http://{}", local_address(self.plan.router)));
         let addresses =
@@ -308,7 +308,7 @@ impl Start<'_> {
 }
 
 /// Loads the certificate authority of a pacemaker.
-fn authority(directory: &NodeDirectory) -> Result<Authority, Error> {
+fn load_authority(directory: &NodeDirectory) -> Result<Authority, Error> {
     let path = directory.tls();
     let action = || format!("read the cluster's authority in {}", path.display());
     Authority::load(&path)
@@ -349,7 +349,7 @@ fn plan(directory: &NodeDirectory, identity: &NodeIdentity, mut settings: NodeSe
 }
 
 /// The addresses of the known pacemakers, starting with this node's own.
-fn pacemakers(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>, Error> {
+fn pacemaker_addresses(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>, Error> {
     let mut addresses = directory.pacemakers()?;
     if plan.roles.contains(&Role::Pacemaker) {
         let local_api = plan.api();

@@ -108,7 +108,7 @@ impl NodePlan {
             router: public(settings.router_port.unwrap_or(router::DEFAULT_PORT)),
             https: settings.router_https_port.map(public),
             ssh: settings.ssh_port.map(public),
-            trusted_clients: networks(settings.trusted_clients.unwrap_or_default())?,
+            trusted_clients: parse_networks(settings.trusted_clients.unwrap_or_default())?,
             access_log: settings.access_log.unwrap_or(true),
             builds,
             sandboxes,
@@ -190,7 +190,7 @@ fn check_name(field: &'static str, text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn networks(texts: Vec<String>) -> Result<Vec<Network>, Error> {
+fn parse_networks(texts: Vec<String>) -> Result<Vec<Network>, Error> {
     texts
         .into_iter()
         .map(|text| {

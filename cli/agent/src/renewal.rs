@@ -14,7 +14,7 @@ use host::Backoff;
 
 /// After half of a certificate's life, renewals are spread over this fraction of the rest, so that nodes that started
 /// together do not renew together: three hours for a certificate of one day.
-const SPREAD: u64 = 4;
+const SPREAD_DIVISOR: u64 = 4;
 /// The waits after failed renewals, before jitter adds up to half of each.
 const RENEWAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Failed attempts between two warnings, once the wait has reached its maximum: ten minutes.
@@ -53,7 +53,7 @@ impl CertificateLifetime {
 
     /// When the certificate is due for renewal.
     pub(crate) fn renew_at(self) -> Timestamp {
-        let spread = self.end.since(self.midpoint).0 / SPREAD;
+        let spread = self.end.since(self.midpoint).0 / SPREAD_DIVISOR;
         self.midpoint.after(Span(self.jitter % spread.max(1)))
     }
 
@@ -82,20 +82,20 @@ impl CertificateLifetime {
 mod tests {
     use super::*;
 
-    const HOUR: u64 = 3_600_000;
+    const HOUR_MILLIS: u64 = 3_600_000;
 
     fn one_day(certificate: &str) -> CertificateLifetime {
-        CertificateLifetime::new(Timestamp(12 * HOUR), Timestamp(24 * HOUR), certificate)
+        CertificateLifetime::new(Timestamp(12 * HOUR_MILLIS), Timestamp(24 * HOUR_MILLIS), certificate)
     }
 
     #[test]
     fn renewals_of_certificates_issued_together_are_spread_over_three_hours() {
         let times: Vec<u64> = (0..1_000).map(|node| one_day(&format!("certificate {node}")).renew_at().0).collect();
 
-        assert!(times.iter().all(|at| (12 * HOUR..15 * HOUR).contains(at)));
+        assert!(times.iter().all(|at| (12 * HOUR_MILLIS..15 * HOUR_MILLIS).contains(at)));
         for quarter in 0..12 {
-            let start = 12 * HOUR + quarter * HOUR / 4;
-            let window = start..start + HOUR / 4;
+            let start = 12 * HOUR_MILLIS + quarter * HOUR_MILLIS / 4;
+            let window = start..start + HOUR_MILLIS / 4;
             let count = times.iter().filter(|at| window.contains(at)).count();
             assert!((40..140).contains(&count), "{count} in quarter {quarter}");
         }
@@ -118,12 +118,12 @@ mod tests {
     #[test]
     fn failures_log_occasional_warnings_and_then_errors_near_expiry() {
         let lifetime = one_day("one");
-        let early = Timestamp(13 * HOUR);
+        let early = Timestamp(13 * HOUR_MILLIS);
         let logged: Vec<u32> =
             (1..=40).filter(|failures| lifetime.severity(*failures, early) == Severity::Warning).collect();
         assert_eq!(logged, [1, 2, 3, 10, 20, 30, 40]);
 
-        for late in [18 * HOUR, 23 * HOUR, 30 * HOUR] {
+        for late in [18 * HOUR_MILLIS, 23 * HOUR_MILLIS, 30 * HOUR_MILLIS] {
             assert_eq!(lifetime.severity(17, Timestamp(late)), Severity::Error);
         }
     }

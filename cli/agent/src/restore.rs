@@ -51,13 +51,13 @@ pub async fn restore(
         .and_then(|()| host::create_private_directory(&partial))
         .map_err(|error| Error::new(ACTION, error))?;
 
-    let backup = ClusterBackup::read(backup, Some(&partial)).map_err(failed)?;
-    let authority = backup.authority(passphrase).map_err(failed)?;
+    let backup = ClusterBackup::read(backup, Some(&partial)).map_err(restore_error)?;
+    let authority = backup.authority(passphrase).map_err(restore_error)?;
     let cluster = backup.cluster();
     let ttl = backup.certificate_ttl();
-    let node = backup.restore(&partial, &plan.description(&record.key)).await.map_err(failed)?;
+    let node = backup.restore(&partial, &plan.description(&record.key)).await.map_err(restore_error)?;
     let subject = Subject { cluster, node, roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]) };
-    let identity = authority.issue(&subject, now(), ttl).map_err(failed)?;
+    let identity = authority.issue(&subject, now(), ttl).map_err(restore_error)?;
 
     put_in_place(&partial, &directory.role("pacemaker")).map_err(|error| Error::new(ACTION, error))?;
     record.node = Some(subject.node);
@@ -79,6 +79,6 @@ fn put_in_place(partial: &Path, target: &Path) -> io::Result<()> {
     host::sync_directory(target.parent().unwrap_or(target))
 }
 
-fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn restore_error(error: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::new(ACTION, Reason::Start(Box::new(error)))
 }

@@ -26,7 +26,7 @@ pub(crate) struct Starter<'a> {
 
 impl Starter<'_> {
     /// Starts the pacemaker.
-    pub(crate) async fn pacemaker(&mut self, config: pacemaker::Config) -> Result<(), Error> {
+    pub(crate) async fn start_pacemaker(&mut self, config: pacemaker::Config) -> Result<(), Error> {
         let running =
             pacemaker::start(config, self.shutdown.clone()).await.map_err(|error| start_error("pacemaker", error))?;
         self.port.add("pacemaker", running.routes, running.metrics);
@@ -42,7 +42,7 @@ impl Starter<'_> {
     }
 
     /// Starts the heart; returns the sender that tells it about a new address of the machine.
-    pub(crate) async fn heart(&mut self, config: heart::Config) -> Result<watch::Sender<IpAddr>, Error> {
+    pub(crate) async fn start_heart(&mut self, config: heart::Config) -> Result<watch::Sender<IpAddr>, Error> {
         let running = heart::start(config, self.shutdown.clone()).await.map_err(|error| start_error("heart", error))?;
         self.port.add("heart", running.routes, running.metrics);
         self.statistics.add("heart", running.counters);
@@ -51,7 +51,7 @@ impl Starter<'_> {
     }
 
     /// Starts the router.
-    pub(crate) async fn router(&mut self, config: router::Config) -> Result<(), Error> {
+    pub(crate) async fn start_router(&mut self, config: router::Config) -> Result<(), Error> {
         let running =
             router::start(config, self.shutdown.clone()).await.map_err(|error| start_error("router", error))?;
         self.port.add("router", running.routes, running.metrics);

@@ -30,7 +30,7 @@ use crate::statistics::minutes::Minutes;
 use crate::statistics::seconds::Seconds;
 
 /// The directory of the minutes, within the node's data directory.
-const DIRECTORY: &str = "statistics";
+const STATISTICS_DIRECTORY: &str = "statistics";
 const MINUTE: u64 = 60;
 
 /// The statistics of this node; clones share them.
@@ -126,7 +126,7 @@ impl StatisticsCollector {
     fn new(statistics: Statistics) -> Self {
         Self {
             machine: Machine::new(&statistics.data),
-            minutes: Minutes::new(&statistics.data.join(DIRECTORY)),
+            minutes: Minutes::new(&statistics.data.join(STATISTICS_DIRECTORY)),
             is_failing: false,
             statistics,
         }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::http::Port;
 
 /// The role's name on the port.
-const ROLE: &str = "pacemaker";
+const ROLE_NAME: &str = "pacemaker";
 /// The longest delay before a restart: each start reads the whole log.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// The delays before restarts.
@@ -33,7 +33,7 @@ impl RestartPlan {
     /// Starts the pacemaker once.
     pub(crate) async fn start(&self) -> Started {
         let running = pacemaker::start(self.config.clone(), self.shutdown.clone()).await?;
-        self.port.add(ROLE, running.routes, running.metrics);
+        self.port.add(ROLE_NAME, running.routes, running.metrics);
         Ok(running.finished)
     }
 
@@ -52,7 +52,7 @@ impl RestartPlan {
                 Err(error) => error_chain(&error),
             };
 
-            self.port.remove(ROLE);
+            self.port.remove(ROLE_NAME);
             if started_at.elapsed() > DELAY_MAX {
                 backoff.reset();
             }

@@ -27,7 +27,7 @@ use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
 use crate::error::{CommandError, CommandResult};
 use crate::mcp;
-use crate::program::{RUN_ON_SERVER, ServerArguments, ServerVerb, server};
+use crate::program::{RUN_ON_SERVER, ServerArguments, ServerVerb, require_server_parts};
 use crate::terminal::output::Output;
 
 pub(crate) use inference::IncompleteLine;
@@ -353,7 +353,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Cluster(cluster::ClusterVerb::Reboot(verb)) => with_connection(global, &verb, up::reboot::run),
         Verb::Cluster(cluster::ClusterVerb::Uninstall(verb)) => wait(up::uninstall::run(&verb, global)),
         Verb::Cluster(cluster::ClusterVerb::Backup(ref verb)) if let Some(source) = &verb.check => {
-            let server = server("check the backup of the cluster", RUN_ON_SERVER)?;
+            let server = require_server_parts("check the backup of the cluster", RUN_ON_SERVER)?;
             (server.rehearse_restore)(source, verb.save.as_deref(), output)
         }
         Verb::Cluster(verb) => with_connection(global, &verb, cluster::run),
@@ -375,14 +375,14 @@ pub(crate) fn with_connection<T>(
         let result = verb(&connection, arguments).await;
         let is_success_or_reported = result.as_ref().err().is_none_or(|error| error.is_reported);
         if is_success_or_reported {
-            access::refresh(&connection.client, &connection.url).await;
+            access::refresh_endpoints(&connection.client, &connection.url).await;
         }
         result
     })
 }
 
 fn connect_to_node(data_dir: &Path, global: &GlobalArguments) -> CommandResult<Connection> {
-    (server("use the data directory of a node", RUN_ON_SERVER)?.connect_to_node)(data_dir, global)
+    (require_server_parts("use the data directory of a node", RUN_ON_SERVER)?.connect_to_node)(data_dir, global)
 }
 
 /// Runs a verb on one thread, which is enough to wait for the cluster.

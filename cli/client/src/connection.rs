@@ -41,7 +41,7 @@ const WORKSPACES_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
 pub struct Connection {
     /// The client of the cluster.
     pub client: Client,
-    /// Its URL, for messages.
+    /// The cluster's URL, for messages.
     pub url: String,
     /// The workspace of the applications.
     pub workspace: WorkspaceStub,
@@ -112,8 +112,7 @@ impl Connection {
         })
     }
 
-    /// The URL for commands and links that others will use: that of a live pacemaker, and not at a private address if
-    /// possible.
+    /// The URL of a live pacemaker, for commands and links that other people will use. Prefers a public address.
     pub(crate) async fn public_url(&self) -> String {
         // Without a response, the last URL is still the best guess.
         let public_api = self.client.cluster().await.ok().and_then(|cluster| cluster.public_api);
@@ -361,9 +360,9 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
 /// Prints a message about a point to return to, but only for the first point of each application. Returning to a later
 /// point would undo only a part of the command.
 fn report_point(text: &str) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    static PRINTED_SUBJECTS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let subject = text.split_once("--restore").map_or(text, |(before, _)| before);
-    if PRINTED.lock().is_ok_and(|mut printed| printed.insert(subject.to_owned())) {
+    if PRINTED_SUBJECTS.lock().is_ok_and(|mut printed| printed.insert(subject.to_owned())) {
         crate::terminal::progress::write_stderr(&format!("protected: {text}"));
     }
 }

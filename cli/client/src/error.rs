@@ -240,7 +240,7 @@ impl CommandError {
         }
         if error.is_unreachable() {
             let cause = cause_of(error);
-            let next = if cause == cause::UNTRUSTED {
+            let next = if cause == cause::UNTRUSTED_AUTHORITY_CAUSE {
                 format!(
                     "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the \
                      output of `pm domain cert root`"

@@ -37,7 +37,7 @@ pub fn main(program: Program) -> ExitCode {
         return parse_and_run(&words);
     }
 
-    match ssh_session::words() {
+    match ssh_session::read_command_line() {
         Ok(words) => match Arguments::read(words.clone()) {
             Ok(arguments) => finish(&words, ssh_session::run(arguments)),
             Err(error) => report_usage_error(&words, &error),

@@ -23,7 +23,7 @@ use crate::terminal::output::Output;
 pub(crate) const SKILL: &str = include_str!("mcp/SKILL.md");
 
 /// The versions of the protocol whose tools work like this, newest first.
-const VERSIONS: [&str; 4] = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"];
+const PROTOCOL_VERSIONS: [&str; 4] = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"];
 /// The longest message: far more than a command with a certificate as its input.
 const MESSAGE_MAX_BYTES: u64 = 4 << 20;
 /// The most calls at a time. Each may be a process.
@@ -114,9 +114,9 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
 
     let result = match message["method"].as_str().unwrap_or_default() {
         "initialize" => {
-            let wanted = VERSIONS.into_iter().find(|version| parameters["protocolVersion"] == *version);
+            let wanted = PROTOCOL_VERSIONS.into_iter().find(|version| parameters["protocolVersion"] == *version);
             json!({
-                "protocolVersion": wanted.unwrap_or(VERSIONS[0]),
+                "protocolVersion": wanted.unwrap_or(PROTOCOL_VERSIONS[0]),
                 "capabilities": { "tools": {} },
                 "serverInfo": { "name": "paasmaker", "version": version::VERSION },
                 "instructions": SKILL.rsplit("---\n").next(),

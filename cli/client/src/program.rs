@@ -50,7 +50,7 @@ impl Program {
 pub struct ServerParts {
     /// Adds the arguments of a verb to its definition.
     pub add_arguments: fn(ServerVerb, Command) -> Command,
-    /// Runs a verb with those arguments.
+    /// Runs a server verb with its parsed arguments.
     pub run: fn(ServerVerb, &ArgMatches, &GlobalArguments) -> CommandResult,
     /// Connects to the agent that runs from a data directory, as its node.
     pub connect_to_node: fn(&Path, &GlobalArguments) -> CommandResult<Connection>,
@@ -65,7 +65,7 @@ pub struct ServerParts {
 }
 
 /// The parts of a server, or an error that says what to do `instead`.
-pub(crate) fn server(action: &str, instead: &str) -> CommandResult<&'static ServerParts> {
+pub(crate) fn require_server_parts(action: &str, instead: &str) -> CommandResult<&'static ServerParts> {
     let reason = "that needs the complete pm for Linux, and this pm is only the client";
     let refusal = || CommandError::new(code::NEEDS_LINUX, action, reason).next(instead);
     Program::current().server.ok_or_else(refusal)
@@ -129,7 +129,7 @@ impl ServerArguments {
         } else {
             RUN_ON_SERVER
         };
-        (server("run a command of a server", instead)?.run)(verb, &self.0, global)
+        (require_server_parts("run a command of a server", instead)?.run)(verb, &self.0, global)
     }
 }
 

@@ -31,7 +31,7 @@ const ACTION: &str = "run the command over SSH";
 const PIPE_CLOSE_WAIT_MS: u16 = 100;
 
 /// The command line of the session. No shell sees it.
-pub(crate) fn words() -> CommandResult<Vec<OsString>> {
+pub(crate) fn read_command_line() -> CommandResult<Vec<OsString>> {
     // `pm` has this path only in a sandbox.
     if std::env::args_os().next().is_none_or(|program| program != service::PM) {
         let reason = "the node does not isolate applications, so the session would see its files";

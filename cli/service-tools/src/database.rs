@@ -105,7 +105,8 @@ impl Database {
         }
     }
 
-    /// The `PATH` with the programs that match the server, and without those for the application's other servers.
+    /// The `PATH` with the programs that match this server, and without the programs for the application's other
+    /// servers.
     fn search_path(&self) -> String {
         let server_programs = self.text(PROGRAMS_CREDENTIAL);
         let path = std::env::var("PATH").unwrap_or_default();

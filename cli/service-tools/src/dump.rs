@@ -25,12 +25,12 @@ use self::script::{Fragment, Script, ScriptError, StatementEnd, count_lines};
 use self::statement::Statement;
 
 /// The beginnings of statements that only have data. Rules never see them.
-const DATA: [&str; 4] = ["INSERT ", "REPLACE ", "UPDATE ", "DELETE "];
+const DATA_STATEMENTS: [&str; 4] = ["INSERT ", "REPLACE ", "UPDATE ", "DELETE "];
 /// How transactions begin, and how they end.
 const BEGIN: [&str; 2] = ["BEGIN ", "START TRANSACTION "];
-const END: [&str; 3] = ["COMMIT ", "END ", "ROLLBACK "];
+const TRANSACTION_END_STATEMENTS: [&str; 3] = ["COMMIT ", "END ", "ROLLBACK "];
 /// The beginnings of statements that are also in dumps of databases without tables.
-const PREAMBLE: [&str; 2] = ["SET ", "CREATE EXTENSION "];
+const PREAMBLE_STATEMENTS: [&str; 2] = ["SET ", "CREATE EXTENSION "];
 
 /// The reason for loading a dump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,8 @@ pub(super) trait Rules {
     /// False to leave out all statements that only have data.
     const HAS_ROWS: bool = true;
 
-    /// Decides about a statement, of which `head` is [`Statement::head`]. An error says why it cannot be imported.
+    /// Decides how to import `statement`. `head` is its [`Statement::head`]. An error says why the statement cannot be
+    /// imported.
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String>;
 
     /// Decides about a line for the client.
@@ -191,14 +192,14 @@ impl ImportProgress {
         let decision = decision.map_err(|reason| format!("line {line}: {reason}"))?;
         self.is_skipping = decision == Decision::LeaveOut;
         if let Decision::Database(name) = &decision {
-            self.databases.change(name);
+            self.databases.switch_to(name);
         }
         Ok(decision)
     }
 
     fn decide_statement<R: Rules>(&mut self, statement: &Statement<'_>, rules: &mut R) -> Result<Decision, String> {
         self.has_statements = true;
-        let is_data = DATA.iter().any(|verb| statement.starts_with_verb(verb));
+        let is_data = DATA_STATEMENTS.iter().any(|verb| statement.starts_with_verb(verb));
         let head = if is_data { String::new() } else { statement.head() };
         let has_prefix = |prefix: &&str| head.starts_with(*prefix);
 
@@ -219,13 +220,13 @@ impl ImportProgress {
         self.completeness.observe(&head);
         if BEGIN.iter().any(has_prefix) {
             self.open_transaction = Some(statement.line);
-        } else if END.iter().any(has_prefix) {
+        } else if TRANSACTION_END_STATEMENTS.iter().any(has_prefix) {
             self.open_transaction = None;
         }
 
         let decision = rules.decide(statement, &head)?;
         let is_used = matches!(decision, Decision::Keep | Decision::Replace(_));
-        if is_used && !PREAMBLE.iter().any(has_prefix) {
+        if is_used && !PREAMBLE_STATEMENTS.iter().any(has_prefix) {
             self.databases.use_current()?;
         }
 
@@ -234,7 +235,7 @@ impl ImportProgress {
 
     /// Fails if the end of the dump is missing.
     fn finish(&self) -> Result<(), String> {
-        if let Some(end) = self.completeness.missing() {
+        if let Some(end) = self.completeness.missing_last_line() {
             return Err(format!("the dump is incomplete: `{end}`, its last line, is missing"));
         }
         if let Some(line) = self.open_transaction {

@@ -10,10 +10,10 @@ const LINE_BYTES: u64 = 1_000;
 const REASON_BYTES: usize = 1_500;
 const STATEMENT_CHARACTERS: usize = 200;
 /// MariaDB's client prints this above and below the statement.
-const RULE: &str = "--------------";
+const SEPARATOR_LINE: &str = "--------------";
 /// `psql` prints this before the statement, and nothing after it.
-const STATEMENT: &str = "STATEMENT:  ";
-const WARNING: &str = "WARNING:  ";
+const STATEMENT_PREFIX: &str = "STATEMENT:  ";
+const WARNING_PREFIX: &str = "WARNING:  ";
 /// Text that the import itself adds to a dump.
 const HELPER_PREFIX: &str = "pg_temp.pm_";
 
@@ -34,13 +34,13 @@ impl ClientFailure {
 
         while let Some(line) = read_line(&mut from)? {
             let (location, text) = split_location(&line);
-            if !is_in_final_statement && let Some(first_line) = text.strip_prefix(STATEMENT) {
+            if !is_in_final_statement && let Some(first_line) = text.strip_prefix(STATEMENT_PREFIX) {
                 failure.statement = first_line.to_owned();
                 is_in_statement = true;
                 is_in_final_statement = true;
             } else if is_in_final_statement {
                 failure.add_to_statement(text);
-            } else if text == RULE {
+            } else if text == SEPARATOR_LINE {
                 is_in_statement = !is_in_statement;
             } else if text.starts_with("ERROR") {
                 failure.location = location;
@@ -48,7 +48,7 @@ impl ClientFailure {
                 is_in_statement = false;
             } else if is_in_statement {
                 failure.add_to_statement(text);
-            } else if let Some(warning) = text.strip_prefix(WARNING) {
+            } else if let Some(warning) = text.strip_prefix(WARNING_PREFIX) {
                 warn(&format!("{location}{warning}"));
             } else if failure.reason.len() < REASON_BYTES && !text.contains("pg_temp") {
                 failure.reason = format!("{}\n{text}", failure.reason);

@@ -11,9 +11,9 @@ use flate2::bufread::MultiGzDecoder;
 const PEEK_BYTES: u64 = 4 * 1024;
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The first bytes of archives that `pg_dump` makes with `--format=custom` and `--format=tar`.
-const ARCHIVES: [&[u8]; 2] = [b"PGDMP", b"toc.dat\0"];
+const ARCHIVE_SIGNATURES: [&[u8]; 2] = [b"PGDMP", b"toc.dat\0"];
 /// The first bytes of files that must be decompressed first.
-const PACKED: [(&[u8], &str); 8] = [
+const COMPRESSED_SIGNATURES: [(&[u8], &str); 8] = [
     (b"\xfd7zXZ\0", "xz"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\x04\x22\x4d\x18", "lz4"),
@@ -24,7 +24,7 @@ const PACKED: [(&[u8], &str); 8] = [
     (b"\x1f\x9d", "compress"),
 ];
 /// The first bytes of files that are not SQL, in lower case.
-const OTHERS: [(&str, &str); 8] = [
+const NON_SQL_SIGNATURES: [(&str, &str); 8] = [
     ("sqlite format 3\0", "an SQLite database: write it as SQL with `sqlite3 FILE .dump`, and adapt that"),
     ("redis0", "a dump of Redis"),
     ("<!doctype html", "an HTML page: the download may need a login"),
@@ -35,7 +35,7 @@ const OTHERS: [(&str, &str); 8] = [
     ("xbstck", "a backup of the server's files: make a dump with `mysqldump`"),
 ];
 /// The beginning of one of the first lines of a dump, and the protocol of its database.
-const DUMPS: [(&str, &str); 5] = [
+const DUMP_HEADERS: [(&str, &str); 5] = [
     ("-- PostgreSQL database ", "pgsql"),
     ("PGDMP", "pgsql"),
     ("-- MySQL dump ", "mysql"),
@@ -60,7 +60,7 @@ pub(super) fn open(file: impl Read + Send + 'static, protocol: &str) -> io::Resu
         (head, input) = peek(Box::new(decoder))?;
     }
 
-    if ARCHIVES.iter().any(|prefix| head.starts_with(prefix)) && protocol == "pgsql" {
+    if ARCHIVE_SIGNATURES.iter().any(|prefix| head.starts_with(prefix)) && protocol == "pgsql" {
         return Ok(DumpFile::Archive(input));
     }
 
@@ -73,19 +73,19 @@ pub(super) fn open(file: impl Read + Send + 'static, protocol: &str) -> io::Resu
 
 /// The format of a file that is not SQL for this kind of database.
 fn other_format(head: &[u8], protocol: &str) -> Option<String> {
-    if let Some((_, name)) = PACKED.iter().find(|(prefix, _)| head.starts_with(prefix)) {
+    if let Some((_, name)) = COMPRESSED_SIGNATURES.iter().find(|(prefix, _)| head.starts_with(prefix)) {
         return Some(format!("compressed with {name}: unpack it first"));
     }
 
     let text = String::from_utf8_lossy(head);
     let text = text.trim_start();
     let lowercase = text.to_ascii_lowercase();
-    if let Some((_, description)) = OTHERS.iter().find(|(prefix, _)| lowercase.starts_with(prefix)) {
+    if let Some((_, description)) = NON_SQL_SIGNATURES.iter().find(|(prefix, _)| lowercase.starts_with(prefix)) {
         return Some((*description).to_owned());
     }
 
     let has_line = |prefix: &str| text.lines().take(DUMP_LINES).any(|line| line.starts_with(prefix));
-    match DUMPS.iter().find(|(prefix, _)| has_line(prefix)) {
+    match DUMP_HEADERS.iter().find(|(prefix, _)| has_line(prefix)) {
         Some((_, "mysql")) if protocol == "pgsql" => {
             Some("a dump of MySQL, but the database is PostgreSQL: pgloader can convert it".to_owned())
         }

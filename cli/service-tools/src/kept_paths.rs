@@ -74,7 +74,7 @@ struct Store {
 }
 
 impl Store {
-    fn collected(&self) -> PathBuf {
+    fn collected_directory(&self) -> PathBuf {
         self.stage.join("all")
     }
 
@@ -83,7 +83,7 @@ impl Store {
         let copies = self.stage.join("one");
         remove_if_present(&copies)?;
         fs::create_dir_all(&copies)?;
-        fs::create_dir_all(self.collected())?;
+        fs::create_dir_all(self.collected_directory())?;
 
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         for path in paths {
@@ -106,27 +106,27 @@ impl Store {
             }
         }
 
-        merge(&copies, &self.collected(), Replacing::Older)
+        merge(&copies, &self.collected_directory(), Replacing::Older)
     }
 
     /// Adds the files of earlier instances. No current instance has written them, so they only replace the package's
     /// files.
     fn recover(&self, paths: &[&Path]) -> io::Result<()> {
         let earlier = self.root.join(EARLIER_FILES);
-        let is_new = |path: &&Path| !exists(&self.root.join(path)) && !exists(&self.collected().join(path));
+        let is_new = |path: &&Path| !exists(&self.root.join(path)) && !exists(&self.collected_directory().join(path));
         let new_paths: Vec<&Path> = paths.iter().copied().filter(is_new).collect();
 
         self.collect(&new_paths)?;
-        merge(&earlier.join("files"), &self.collected(), Replacing::All)?;
+        merge(&earlier.join("files"), &self.collected_directory(), Replacing::All)?;
         self.set_aside(&earlier, "earlier", "several instances had written the same files; the older ones are in")
     }
 
     /// Moves the collected files into the store, once they are on disk. Files that the store has are never replaced.
     fn commit(&self) -> io::Result<()> {
         sync(&self.root)?;
-        merge(&self.collected(), &self.root, Replacing::Nothing)?;
+        merge(&self.collected_directory(), &self.root, Replacing::Nothing)?;
         self.set_aside(
-            &self.collected(),
+            &self.collected_directory(),
             "own",
             "some files were kept before, and stay as they are; the instance's own are in",
         )?;

@@ -100,7 +100,7 @@ pub(crate) struct DevArguments {
     stop: bool,
 }
 
-/// What fails when a role ends.
+/// The action that the error message names when a role ends.
 const ACTION: &str = "keep the cluster running";
 
 /// Runs the cluster until a signal arrives, or stops the applications of an earlier run.
@@ -111,7 +111,7 @@ pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Command
     }
 
     let data = DataDirectory::lock(&arguments.data_dir).map_err(explain)?;
-    process::run(&data.log(), arguments.verbose, foreground(arguments, global, &data).map_err(NodeError))
+    process::run(&data.log(), arguments.verbose, run_in_foreground(arguments, global, &data).map_err(NodeError))
         .map_err(|NodeError(error)| error)
 }
 
@@ -131,7 +131,7 @@ fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
     }
 }
 
-async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &DataDirectory) -> CommandResult {
+async fn run_in_foreground(arguments: &DevArguments, global: &GlobalArguments, data: &DataDirectory) -> CommandResult {
     let mut signals = Signals::listen().map_err(explain)?;
     let output = Output::new(global.format);
     let mut roles = Roles::new();
@@ -146,7 +146,7 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
     let node = match started {
         Ok(Ok(node)) => node,
         // Applications of an earlier process may be running, and a heart that has started may have started more.
-        Ok(Err(signal)) => return end(signal, roles, data, output, &mut signals).await,
+        Ok(Err(signal)) => return shut_down(signal, roles, data, output, &mut signals).await,
         Err(error) => {
             roles.abandon().await;
             return Err(explain(error));
@@ -195,7 +195,7 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
     };
 
     match outcome {
-        Ok(signal) => end(signal, roles, data, output, &mut signals).await,
+        Ok(signal) => shut_down(signal, roles, data, output, &mut signals).await,
         Err(error) => {
             roles.abandon().await;
             Err(error)
@@ -264,7 +264,7 @@ fn announce(addresses: &Addresses, data: &Path, output: Output) -> CommandResult
     }
 
     let https = addresses.https.as_ref().map_or_else(String::new, |https| {
-        let root = data.join(trust::FILE);
+        let root = data.join(trust::ROOT_CERTIFICATE_FILE);
         format!("Https   {https}, once browsers trust {}\n", root.display())
     });
     write_stderr(&format!(
@@ -278,7 +278,7 @@ fn announce(addresses: &Addresses, data: &Path, output: Output) -> CommandResult
     Ok(())
 }
 
-async fn end(
+async fn shut_down(
     signal: ExitSignal,
     roles: Roles,
     data: &DataDirectory,
@@ -342,12 +342,12 @@ mod tests {
     }
 
     /// The variable with the data directory of the process that panics.
-    const DATA: &str = "PM_TEST_PANIC_DATA";
-    const MESSAGE: &str = "a role has a fault";
+    const DATA_DIRECTORY_VARIABLE: &str = "PM_TEST_PANIC_DATA";
+    const PANIC_MESSAGE: &str = "a role has a fault";
 
     /// An extra role, for the `pm dev` that a test runs.
     pub(super) fn panic() -> impl Future<Output = Result<(), std::convert::Infallible>> {
-        std::future::poll_fn(|_| panic!("{MESSAGE}"))
+        std::future::poll_fn(|_| panic!("{PANIC_MESSAGE}"))
     }
 
     /// Runs as the process whose role panics: this test's program, started again with a data directory.
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_role_that_panics_ends_the_process_within_a_second() {
-        if let Ok(data) = std::env::var(DATA) {
+        if let Ok(data) = std::env::var(DATA_DIRECTORY_VARIABLE) {
             return run_dev_with_panicking_role(&data);
         }
 
@@ -368,7 +368,7 @@ mod tests {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
             .arg("commands::dev::tests::a_role_that_panics_ends_the_process_within_a_second")
-            .env(DATA, directory.path().join("data"))
+            .env(DATA_DIRECTORY_VARIABLE, directory.path().join("data"))
             // Resolving a backtrace takes seconds in a debug build.
             .env("RUST_BACKTRACE", "0")
             .env("XDG_CONFIG_HOME", directory.path())
@@ -379,7 +379,7 @@ mod tests {
         let has_printed_message = BufReader::new(child.stderr.take().unwrap())
             .lines()
             .map_while(Result::ok)
-            .any(|line| line.contains(MESSAGE));
+            .any(|line| line.contains(PANIC_MESSAGE));
         let panicked = Instant::now();
 
         let status = child.wait().unwrap();

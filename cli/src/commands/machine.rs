@@ -43,7 +43,7 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
 
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
-        Step::Install => json!(service::install(facts::node()?.is_some())?),
+        Step::Install => json!(service::install(facts::read_node_facts()?.is_some())?),
         Step::FindMissing { names } => {
             let missing = software::missing_packages(&names);
             json!(missing.map_err(|error| CommandError::file("look for packages", &error))?)
@@ -72,7 +72,7 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
         },
         Step::Uninstall(choice) => json!(uninstall::run(choice).await?),
         Step::Upgrade => {
-            let ports = facts::node()?.map(|node| node.router_ports()).unwrap_or_default();
+            let ports = facts::read_node_facts()?.map(|node| node.router_ports()).unwrap_or_default();
             json!(service::upgrade(&facts::data_directory()?, &ports).await?)
         }
     })

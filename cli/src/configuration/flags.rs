@@ -122,7 +122,7 @@ pub(crate) struct SandboxArguments {
     ///
     /// With `require`, the agent does not start if the machine cannot do it; `prefer` does as much as the machine can;
     /// `none` lets applications see the whole machine.
-    #[arg(long, env = "PM_ISOLATION", value_name = "WORD", value_parser = isolation)]
+    #[arg(long, env = "PM_ISOLATION", value_name = "WORD", value_parser = parse_isolation)]
     pub(crate) isolation: Option<Isolation>,
     /// The range of user IDs for applications, one for each [default: 1900000000-1999999999].
     #[arg(long, env = "PM_APPLICATION_USERS", value_name = "FIRST-LAST")]
@@ -157,7 +157,7 @@ impl From<SandboxArguments> for NodeSettings {
     }
 }
 
-fn isolation(text: &str) -> Result<Isolation, String> {
+fn parse_isolation(text: &str) -> Result<Isolation, String> {
     match text.trim() {
         "require" => Ok(Isolation::Require),
         "prefer" => Ok(Isolation::Prefer),

@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use clap::Command;
 use client::command_line::{Arguments, help};
 
-const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands.md");
+const REFERENCE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands.md");
 
 /// Released spellings, other than verbs without their group.
-const RENAMED: [(&str, &str); 5] = [
+const RENAMED_VERBS: [(&str, &str); 5] = [
     ("version", "release"),
     ("release rollback", "rollback"),
     ("promote", "app publish --code-only"),
@@ -85,7 +85,7 @@ fn reference() -> String {
     }
 
     text.push_str("\n## Other spellings\n\nThe help does not list these, but they keep working.\n\n");
-    for (old, new) in RENAMED {
+    for (old, new) in RENAMED_VERBS {
         writeln!(text, "- `pm {old}` is `pm {new}`.").unwrap();
     }
     for (group, members) in help::GROUPS {
@@ -98,10 +98,10 @@ fn reference() -> String {
 #[test]
 fn reference_in_the_manual_matches_the_help() {
     if std::env::var_os("PM_TEST_UPDATE").is_some() {
-        std::fs::write(REFERENCE, reference()).unwrap();
+        std::fs::write(REFERENCE_PATH, reference()).unwrap();
     }
 
-    let is_current = std::fs::read_to_string(REFERENCE).unwrap() == reference();
+    let is_current = std::fs::read_to_string(REFERENCE_PATH).unwrap() == reference();
 
     assert!(is_current, "run `PM_TEST_UPDATE=1 scripts/test -p paasmaker reference_in`");
 }

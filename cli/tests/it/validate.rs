@@ -1,4 +1,4 @@
-//! `pm app validate`, and `pm deploy` of what is not valid.
+//! Tests `pm app validate`, and `pm deploy` with invalid input.
 
 use crate::support::pm;
 

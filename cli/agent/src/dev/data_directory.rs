@@ -84,7 +84,7 @@ impl DataDirectory {
     }
 
     /// Returns the secrets; the first start creates them.
-    pub(crate) fn secrets(&self) -> Result<Secrets, Error> {
+    pub(crate) fn load_or_create_secrets(&self) -> Result<Secrets, Error> {
         if let Some(secrets) = self.read("secrets.json")? {
             return Ok(secrets);
         }
@@ -139,8 +139,8 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let directory = DataDirectory::lock(&parent.path().join("data")).unwrap();
 
-        let first = directory.secrets().unwrap();
-        let second = directory.secrets().unwrap();
+        let first = directory.load_or_create_secrets().unwrap();
+        let second = directory.load_or_create_secrets().unwrap();
 
         assert_eq!(first.administrator_token, second.administrator_token);
         assert_ne!(first.administrator_token, first.node_token);

@@ -79,7 +79,7 @@ impl RunningNode {
         let api = listener.local_addr().map_err(|error| Error::new("read the address of the API", error))?;
 
         let shutdown = roles.shutdown();
-        let secrets = data.secrets()?;
+        let secrets = data.load_or_create_secrets()?;
         let mut start = Start {
             settings,
             data,
@@ -140,7 +140,7 @@ impl Start<'_> {
         if let Some(node) = saved_node {
             self.start_heart_and_router(node).await?;
         }
-        self.pacemaker().await?;
+        self.start_pacemaker().await?;
 
         let registered = self.register().await;
         self.keep_registered(registered.as_ref().ok().copied());
@@ -160,11 +160,11 @@ impl Start<'_> {
     }
 
     async fn start_heart_and_router(&mut self, node: NodeId) -> Result<(), Error> {
-        self.heart(node).await?;
-        self.router(node).await
+        self.start_heart(node).await?;
+        self.start_router(node).await
     }
 
-    async fn pacemaker(&mut self) -> Result<(), Error> {
+    async fn start_pacemaker(&mut self) -> Result<(), Error> {
         let mut settings = pacemaker::ClusterSettings::default();
         if let Some(seconds) = self.settings.watch_window {
             settings.watch_window = Span::seconds(seconds);
@@ -182,10 +182,10 @@ impl Start<'_> {
             manual: self.settings.manual,
             ..pacemaker::Config::standalone(self.data.role("pacemaker"), self.api)
         };
-        self.starter.pacemaker(config).await
+        self.starter.start_pacemaker(config).await
     }
 
-    async fn heart(&mut self, node: NodeId) -> Result<(), Error> {
+    async fn start_heart(&mut self, node: NodeId) -> Result<(), Error> {
         let mut config = heart::Config::new(node, self.data.role("heart"), self.program.clone(), self.client.clone());
         config.ports = self.settings.instance_ports.0.clone();
         config.node_tags.clone_from(&self.settings.tags);
@@ -194,10 +194,10 @@ impl Start<'_> {
         // No other node could start an exclusive instance, so applications may keep running while the pacemaker is
         // away.
         config.fence_exclusive = false;
-        self.starter.heart(config).await.map(drop)
+        self.starter.start_heart(config).await.map(drop)
     }
 
-    async fn router(&mut self, node: NodeId) -> Result<(), Error> {
+    async fn start_router(&mut self, node: NodeId) -> Result<(), Error> {
         let mut config = router::Config::new(node, self.data.role("router"), self.client.clone());
         config.listen = self.router;
         config.https = self.https;
@@ -205,7 +205,7 @@ impl Start<'_> {
         config.access_log = true;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
         config.api = Some(api_proxy::open(&self.client, None, &[], self.starter.roles).await?);
-        self.starter.router(config).await
+        self.starter.start_router(config).await
     }
 
     /// The tokens that the roles accept.
@@ -224,7 +224,7 @@ impl Start<'_> {
             api: format!("http://{}", self.api),
             tags: self.settings.tags.clone(),
             zone: self.settings.zone.clone(),
-            runtimes: offered(&self.settings.sandboxes),
+            runtimes: offered_runtimes(&self.settings.sandboxes),
             builds: common::node::BuildCapacity::default(),
         }
     }
@@ -241,7 +241,7 @@ impl Start<'_> {
             loop {
                 if is_current {
                     description.runtimes =
-                        crate::programs::next_change(&description.runtimes, || offered(&settings)).await;
+                        crate::programs::next_change(&description.runtimes, || offered_runtimes(&settings)).await;
                 }
                 interval.tick().await;
                 is_current = client.register_node(&description).await.is_ok();
@@ -285,7 +285,7 @@ fn is_storage_full(error: &pacemaker_client::Error) -> bool {
 }
 
 /// The runtimes of this machine. On a developer's own machine, its tools are preferred while they are supported.
-fn offered(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
+fn offered_runtimes(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
     let mut runtimes = heart::runtimes::offered(settings);
     for (plugin, versions) in &mut runtimes {
         if plugin.as_str() == IMAGE {

@@ -21,7 +21,7 @@ const CHECK_FILE: &str = "disk-check";
 /// busy, and a pacemaker that gave up waiting gets the result when it asks again.
 const REUSE_FACTOR: u32 = 10;
 /// The unit of `st_blocks`.
-const BLOCK: u64 = 512;
+const BLOCK_BYTES: u64 = 512;
 
 /// The state of the routes.
 struct DiskRoutes {
@@ -99,7 +99,7 @@ fn measure(data: &Path) -> DiskMeasurement {
     let shards = entries(data.join("pacemaker/packages"));
     parts.extend(shards.flat_map(|shard| entries(shard.path())).filter_map(|file| {
         let digest = file.file_name().to_str()?.parse().ok()?;
-        let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK);
+        let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK_BYTES);
         Some((DiskPart::Package(digest), bytes))
     }));
 

@@ -98,7 +98,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
         };
         tokio::select! {
             (permit, (stream, peer)) = next_connection => {
-                tasks.spawn(contain(service.clone().connection(stream, peer, permit)));
+                tasks.spawn(contain(service.clone().serve_connection(stream, peer, permit)));
             }
             () = shutdown.cancelled() => break,
         }
@@ -137,7 +137,7 @@ impl Source {
 }
 
 impl Service {
-    async fn connection(self, stream: Stream, peer: Peer, permit: OwnedSemaphorePermit) {
+    async fn serve_connection(self, stream: Stream, peer: Peer, permit: OwnedSemaphorePermit) {
         let Peer { address, identity } = peer;
         let socket = match &stream {
             Stream::Plain(stream) => stream,
@@ -148,13 +148,13 @@ impl Service {
         }
 
         match stream {
-            Stream::Plain(stream) => self.requests(stream, address, identity).await,
-            Stream::Tls(stream) => self.requests(*stream, address, identity).await,
+            Stream::Plain(stream) => self.serve_requests(stream, address, identity).await,
+            Stream::Tls(stream) => self.serve_requests(*stream, address, identity).await,
         }
         drop(permit);
     }
 
-    async fn requests(
+    async fn serve_requests(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         address: SocketAddr,

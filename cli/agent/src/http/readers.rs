@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// The timeout for the pacemakers; Prometheus waits for ten seconds.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const PACEMAKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics that a scrape may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +55,12 @@ impl Readers {
 
     /// Decides whether the sender of these headers may see names, which needs a token for the whole cluster.
     pub(super) async fn access_for(&self, headers: &HeaderMap) -> MetricsAccess {
-        let Some(token) = bearer(headers) else {
+        let Some(token) = bearer_token(headers) else {
             return MetricsAccess::Totals;
         };
 
         let digest = Digest::of(token.as_bytes());
-        let verdict = timeout(TIMEOUT, self.verify_token(token)).await;
+        let verdict = timeout(PACEMAKER_TIMEOUT, self.verify_token(token)).await;
         let mut last_accepted = self.last_accepted.lock();
         match verdict {
             Ok(Ok(())) => {
@@ -92,7 +92,7 @@ impl Readers {
 }
 
 /// The bearer token in the headers, if there is one.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
@@ -111,7 +111,7 @@ mod tests {
 
     /// A pacemaker that accepts one token.
     async fn cluster(headers: HeaderMap) -> axum::response::Response {
-        if bearer(&headers) != Some("right") {
+        if bearer_token(&headers) != Some("right") {
             return StatusCode::UNAUTHORIZED.into_response();
         }
         Json(serde_json::json!({

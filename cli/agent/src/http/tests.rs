@@ -43,13 +43,13 @@ async fn a_request_waits_for_the_role_that_answers_it() {
 #[tokio::test]
 async fn readiness_check_waits_until_startup_is_complete() {
     let port = Port::expecting(&["pacemaker"]).defer_ready();
-    let routes = Router::new().route(READYZ, get(|| async { "ready" }));
+    let routes = Router::new().route(READINESS_PATH, get(|| async { "ready" }));
     port.add("pacemaker", routes, Arc::new(|_| String::new()));
     let request = || Request::new(axum::body::Body::empty());
     let send_request = |port: Port| async move {
         let mut request = request();
-        *request.uri_mut() = READYZ.parse().unwrap();
-        port.readiness(request).await.status()
+        *request.uri_mut() = READINESS_PATH.parse().unwrap();
+        port.check_readiness(request).await.status()
     };
 
     let mut early = std::pin::pin!(send_request(port.clone()));

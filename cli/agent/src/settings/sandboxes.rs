@@ -40,7 +40,7 @@ impl From<UserRange> for String {
     }
 }
 
-/// One limit, written `memory=512M` as a manifest has it.
+/// A resource limit such as `memory=512M`, with the value written as in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct DefaultLimit(pub Limits, String);

@@ -7,7 +7,7 @@ use common::statistics::{Moment, Record, Window};
 use common::time::Timestamp;
 
 use super::minutes::Minutes;
-use super::{DIRECTORY, MINUTE, Statistics, machine};
+use super::{STATISTICS_DIRECTORY, MINUTE, Statistics, machine};
 
 impl Statistics {
     /// Returns the known statistics of the requested steps.
@@ -34,7 +34,7 @@ impl Statistics {
 
         let mut steps = Steps { query, window, steps: BTreeMap::new() };
         if window.from < seconds_from {
-            let minutes = Minutes::new(&self.data.join(DIRECTORY));
+            let minutes = Minutes::new(&self.data.join(STATISTICS_DIRECTORY));
             minutes.read(window.from, seconds_from, |start, minute| steps.add(start, minute));
             if (window.from..seconds_from).contains(&current_minute.start) {
                 let mut bytes = Vec::new();

@@ -17,7 +17,7 @@ use common::statistics::{FORMAT, Moment};
 const MAGIC: [u8; 8] = [b'p', b'm', b'-', b's', b't', b'a', b't', FORMAT];
 /// The length and checksum before each minute.
 const HEADER_BYTES: usize = 8;
-const DAY: u64 = 24 * 3600;
+const DAY_SECONDS: u64 = 24 * 3600;
 /// How many days are kept: a month, and the current day.
 const RETENTION_DAYS: u64 = 31;
 /// How many minutes of today must be written before old days are deleted, so that a clock that is wrong for a moment
@@ -70,7 +70,7 @@ impl Minutes {
         record.extend(crc32c::crc32c(&content).to_le_bytes());
         record.extend(content);
 
-        let day = start / DAY;
+        let day = start / DAY_SECONDS;
         let path = self.path(day);
         fs::create_dir_all(&self.directory)?;
         // The file may have been deleted.
@@ -126,7 +126,7 @@ impl Minutes {
 
     /// Passes each minute that started between these times to `visit`, in its encoded form; skips damaged records.
     pub(super) fn read(&self, from: u64, until: u64, mut visit: impl FnMut(u64, &[u8])) {
-        let days = from / DAY..until.div_ceil(DAY);
+        let days = from / DAY_SECONDS..until.div_ceil(DAY_SECONDS);
         for path in days.map(|day| self.path(day)) {
             let file = match fs::read(&path).or_else(empty_if_missing) {
                 Ok(file) => file,
@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    const TODAY: u64 = 20_000 * DAY;
+    const TODAY: u64 = 20_000 * DAY_SECONDS;
 
     fn minute(memory: u64) -> Moment {
         let mut minute = Moment::default();
@@ -215,7 +215,7 @@ mod tests {
 
     fn start_times(minutes: &Minutes) -> Vec<u64> {
         let mut starts = Vec::new();
-        minutes.read(0, TODAY + DAY, |start, _| starts.push(start));
+        minutes.read(0, TODAY + DAY_SECONDS, |start, _| starts.push(start));
         starts
     }
 
@@ -291,7 +291,7 @@ mod tests {
         let mut minutes = Minutes::new(temp_dir.path());
         minutes.add(TODAY, &minute(1)).unwrap();
 
-        minutes.add(TODAY + 400 * DAY, &minute(1)).unwrap();
+        minutes.add(TODAY + 400 * DAY_SECONDS, &minute(1)).unwrap();
         minutes.add(TODAY + 60, &minute(1)).unwrap();
 
         assert_eq!(start_times(&minutes), [TODAY, TODAY + 60]);
@@ -303,10 +303,10 @@ mod tests {
         let mut minutes = Minutes::new(temp_dir.path());
         minutes.cleanup_after_minutes = 1;
         for day in [33, 32, 31, 2, 1] {
-            minutes.add(TODAY - day * DAY, &minute(1)).unwrap();
+            minutes.add(TODAY - day * DAY_SECONDS, &minute(1)).unwrap();
         }
         minutes.add(TODAY, &minute(1)).unwrap();
-        let expected = [31, 2, 1, 0].map(|day| TODAY - day * DAY);
+        let expected = [31, 2, 1, 0].map(|day| TODAY - day * DAY_SECONDS);
         assert_eq!(start_times(&minutes), expected);
 
         let file_bytes = fs::metadata(minutes.path(20_000)).unwrap().len();

@@ -113,7 +113,7 @@ fn queries_are_corrected_for_clock_skew() {
 fn statistics_keep_working_when_disk_writes_fail() {
     let dir = tempfile::tempdir().unwrap();
     let mut collector = collector(dir.path());
-    std::fs::write(dir.path().join(DIRECTORY), "in the way").unwrap();
+    std::fs::write(dir.path().join(STATISTICS_DIRECTORY), "in the way").unwrap();
 
     run(&mut collector, START, 100);
 

@@ -52,7 +52,7 @@ pub(super) const EVERYDAY: [(&str, &str); 8] = [
 ];
 
 /// The other sections.
-const SECTIONS: [(&str, &str); 5] = [
+const OTHER_SECTIONS: [(&str, &str); 5] = [
     ("Applications", "install init set release scale stop start cron repository app"),
     ("Data and traffic", "service keep protect domain route"),
     ("Monitoring", "why top job notify console"),
@@ -100,7 +100,7 @@ pub(super) fn arrange(flat: Command) -> Command {
 
 /// Each heading with its verbs.
 pub fn sections() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
-    let others = SECTIONS.map(|(heading, names)| (heading, names.split(' ').collect()));
+    let others = OTHER_SECTIONS.map(|(heading, names)| (heading, names.split(' ').collect()));
     std::iter::once(("Everyday", EVERYDAY.map(|(name, _)| name).to_vec())).chain(others)
 }
 

@@ -78,7 +78,7 @@ impl IncompleteLine {
         if !self.is_safe() {
             return Ok(None);
         }
-        let Some(name) = self.application()? else { return Ok(None) };
+        let Some(name) = self.infer_application()? else { return Ok(None) };
         let Some(arguments) = self.with(&name) else { return Ok(None) };
 
         let progress = Progress::new(Output::new(arguments.global.format));
@@ -112,7 +112,7 @@ impl IncompleteLine {
 
     /// Advice for a valid line whose first argument was taken for an application that does not exist.
     pub(crate) fn advice(&self) -> Option<String> {
-        let name = self.application().ok()??;
+        let name = self.infer_application().ok()??;
         let words = self.words_with(&name);
         // The remaining arguments may contain secrets.
         let (first_words, rest) = words[1..].split_at(self.first? + 1);
@@ -121,7 +121,7 @@ impl IncompleteLine {
         Some(format!("to use this project's application, name it first: `pm {command}{ellipsis}`"))
     }
 
-    fn application(&self) -> CommandResult<Option<String>> {
+    fn infer_application(&self) -> CommandResult<Option<String>> {
         let Some(arguments) = self.with("any") else { return Ok(None) };
         let Ok(directory) = std::env::current_dir() else { return Ok(None) };
 
@@ -134,7 +134,7 @@ impl IncompleteLine {
                 .map_err(connection.failed("list the applications"))
         });
         // An error in listing the applications is returned below, and only matters inside a project.
-        let Some(name) = current::application(&directory, applications.as_deref().unwrap_or_default())? else {
+        let Some(name) = current::find_application(&directory, applications.as_deref().unwrap_or_default())? else {
             return Ok(None);
         };
 

@@ -5,7 +5,7 @@
 use clap::error::{ContextKind, ContextValue};
 
 /// The beginnings of foreign commands, and ours. None of them deletes anything without confirmation.
-const VERBS: [(&str, &str); 22] = [
+const EQUIVALENT_VERBS: [(&str, &str); 22] = [
     ("ps", "status"),
     ("apps", "status"),
     ("ls", "status"),
@@ -42,7 +42,7 @@ const ADVICE: [(&str, &str); 4] = [
 const ENV_VERBS: [&str; 7] = ["list", "get", "set", "unset", "import", "export", "pull"];
 
 /// Flags that may be meant for `pm` even after a remote command. Passing them on would run the command somewhere else.
-const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
+const TARGET_FLAGS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
 
 /// The command lines that `words` may stand for, the most likely first. The first word is the program.
 pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
@@ -55,14 +55,14 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     if matches!(arguments, ["run" | "exec", ..]) && !arguments.contains(&"--") {
         let starts = (3..words.len()).filter(|start| {
             !words[*start].starts_with('-')
-                && !words[*start..].iter().any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
+                && !words[*start..].iter().any(|word| TARGET_FLAGS.iter().any(|flag| word.starts_with(flag)))
         });
         return starts.map(|start| owned([&words[..start], &["--"], &words[start..]].concat())).collect();
     }
 
     let (arguments, remote_command) =
         arguments.split_at(arguments.iter().position(|word| *word == "--").unwrap_or(arguments.len()));
-    let mut line = match VERBS.iter().find_map(|(theirs, ours)| Some((*ours, after(arguments, theirs)?))) {
+    let mut line = match EQUIVALENT_VERBS.iter().find_map(|(theirs, ours)| Some((*ours, after(arguments, theirs)?))) {
         Some((ours, rest)) => ours.split(' ').chain(translate_flags(rest)).collect(),
         None => translate_flags(arguments),
     };

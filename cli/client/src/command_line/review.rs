@@ -5,10 +5,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use crate::connection::review::Review;
 
 /// The verbs whose only effect is a change with a comparison.
-const VERBS: &str = "deploy install rollback restart scale keep set stop start promote publish undelete apply";
+const REVIEWED_VERBS: &str = "deploy install rollback restart scale keep set stop start promote publish undelete apply";
 
-/// Like [`VERBS`], for the verbs below other verbs.
-const SUBVERBS: [(&str, &str); 10] = [
+/// Like [`REVIEWED_VERBS`], for the verbs below other verbs.
+const REVIEWED_SUBVERBS: [(&str, &str); 10] = [
     ("env", "set unset import"),
     ("release", "promote rollback start stop deregister"),
     ("service", "create attach detach rotate"),
@@ -23,8 +23,8 @@ const SUBVERBS: [(&str, &str); 10] = [
 
 /// Adds the flags to the flat list of verbs.
 pub(super) fn add_flags(root: Command) -> Command {
-    add_to_verbs(root, VERBS).mut_subcommands(|group| {
-        match SUBVERBS.iter().find(|(name, _)| *name == group.get_name()) {
+    add_to_verbs(root, REVIEWED_VERBS).mut_subcommands(|group| {
+        match REVIEWED_SUBVERBS.iter().find(|(name, _)| *name == group.get_name()) {
             Some((_, names)) => add_to_verbs(group, names),
             None => group,
         }

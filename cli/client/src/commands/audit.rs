@@ -24,7 +24,7 @@ pub(crate) struct AuditArguments {
 }
 
 /// The most changes in one request.
-const PAGE: u64 = 500;
+const PAGE_SIZE: u64 = 500;
 
 /// Lists the changes that people and programs have made.
 pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> CommandResult {
@@ -32,13 +32,13 @@ pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> 
     let mut filter = ChangeFilter { application, limit: Some(u64::from(arguments.limit)), before: None };
     let mut changes: Vec<ChangeView> = Vec::new();
     if let Some(time) = arguments.since {
-        filter.limit = Some(PAGE);
+        filter.limit = Some(PAGE_SIZE);
         let now = now();
         let is_wanted = |change: &ChangeView| now.since(change.at) <= time.0;
         loop {
             let page = fetch_changes(connection, &filter).await?;
             filter.before = page.last().map(|change| change.id);
-            let is_last = (page.len() as u64) < PAGE || !page.last().is_some_and(is_wanted);
+            let is_last = (page.len() as u64) < PAGE_SIZE || !page.last().is_some_and(is_wanted);
             changes.extend(page.into_iter().filter(is_wanted));
             if is_last {
                 break;

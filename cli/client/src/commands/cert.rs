@@ -80,10 +80,10 @@ pub(crate) const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/dire
 pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResult {
     match verb {
         CertVerb::List => {
-            let view = view(connection).await?;
+            let view = fetch_certificates(connection).await?;
             connection.print(&view, describe)
         }
-        CertVerb::Root => root(connection, &view(connection).await?),
+        CertVerb::Root => print_root_certificate(connection, &fetch_certificates(connection).await?),
         CertVerb::Authority(arguments) => set_authority(connection, arguments).await,
         CertVerb::Dns(arguments) => dns::run(connection, arguments).await,
         CertVerb::Add { chain, key } => {
@@ -113,11 +113,11 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResu
     }
 }
 
-async fn view(connection: &Connection) -> CommandResult<CertificatesView> {
+async fn fetch_certificates(connection: &Connection) -> CommandResult<CertificatesView> {
     connection.get(&LIST, (), "list the certificates").await
 }
 
-fn root(connection: &Connection, view: &CertificatesView) -> CommandResult {
+fn print_root_certificate(connection: &Connection, view: &CertificatesView) -> CommandResult {
     let Some(certificate) = view.authority.as_ref().and_then(|authority| authority.certificate.clone()) else {
         let reason = "the cluster does not sign certificates itself";
         let error = CommandError::new(code::NOT_FOUND, "print the root certificate", reason);

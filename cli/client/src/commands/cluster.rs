@@ -217,12 +217,12 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
         ClusterVerb::Isolate(arguments) => isolate::run(connection, arguments).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,
-        ClusterVerb::Token(arguments) => token(connection, arguments).await,
+        ClusterVerb::Token(arguments) => print_new_join_token(connection, arguments).await,
         ClusterVerb::Remove { node } => remove(connection, connection.node(node).await?).await,
     }
 }
 
-async fn token(connection: &Connection, arguments: &TokenArguments) -> CommandResult {
+async fn print_new_join_token(connection: &Connection, arguments: &TokenArguments) -> CommandResult {
     let JoinTokenCreated { token, expires } = connection
         .client
         .create_join_token(arguments.roles.iter().copied(), arguments.ttl.0, &idempotency_key()?)

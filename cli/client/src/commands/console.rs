@@ -12,7 +12,7 @@ use crate::terminal::browser;
 use crate::terminal::progress::write_stderr;
 
 /// The first label of the console's hostname. The cluster's hostname follows it.
-const HOSTNAME: &str = "paasmaker";
+const HOSTNAME_LABEL: &str = "paasmaker";
 
 /// Prints the console's URL, and opens it if there is a browser. Without one, the URL of a cluster on this machine
 /// signs the user in.
@@ -22,7 +22,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
         local(&connection.url)
     } else {
         let cluster = connection.cluster("ask for the address of the console").await?;
-        format!("https://{HOSTNAME}.{}", cluster.hostname)
+        format!("https://{HOSTNAME_LABEL}.{}", cluster.hostname)
     };
 
     if browser::is_available() && !connection.output.is_json() {
@@ -42,7 +42,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
 /// The console's URL at a pacemaker of this machine. Browsers send cookies to all ports of a hostname, so the console
 /// has a hostname that no other program uses.
 pub fn local(api: &str) -> String {
-    api.replacen("//127.0.0.1:", &format!("//{HOSTNAME}.localhost:"), 1)
+    api.replacen("//127.0.0.1:", &format!("//{HOSTNAME_LABEL}.localhost:"), 1)
 }
 
 /// Opens the console of a cluster on this machine, signed in if possible.

@@ -62,7 +62,7 @@ pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> CommandResu
         CronVerb::Run(arguments) => run::run(connection, arguments).await,
         CronVerb::Suspend(target) => suspend(connection, target).await,
         CronVerb::Resume(target) => resume(connection, target).await,
-        CronVerb::Log { run } => log(connection, *run).await,
+        CronVerb::Log { run } => print_run_response(connection, *run).await,
     }
 }
 
@@ -98,7 +98,7 @@ async fn resume(connection: &Connection, target: &CronTarget) -> CommandResult {
 }
 
 /// Prints the response exactly as the application sent it.
-async fn log(connection: &Connection, run: RunId) -> CommandResult {
+async fn print_run_response(connection: &Connection, run: RunId) -> CommandResult {
     let log = read_log(connection, run)
         .await
         .map_err(connection.failed(format!("read the log of run {run}")))

@@ -108,7 +108,7 @@ impl Deployment {
         let manifest = read_manifest(&self.arguments)?;
         let connection = Connection::to_workspace(global).await?;
         let deployed = self.deploy_unless_skipped(&connection, manifest).await?;
-        access::refresh(&connection.client, &connection.url).await;
+        access::refresh_endpoints(&connection.client, &connection.url).await;
         Ok(deployed)
     }
 

@@ -63,7 +63,7 @@ pub(crate) enum GitVerb {
 }
 
 /// The branches that are deployed by default.
-const BRANCHES: [&str; 2] = ["main", "master"];
+const DEFAULT_BRANCHES: [&str; 2] = ["main", "master"];
 
 pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> CommandResult {
     match verb {

@@ -134,7 +134,7 @@ fn check(catalog: &Catalog, output: Output) -> CommandResult {
 }
 
 /// The recipe of an application's current release.
-fn installed(view: &ApplicationView) -> Option<&RecipeVersion> {
+fn installed_recipe(view: &ApplicationView) -> Option<&RecipeVersion> {
     let current = view.versions.iter().find(|version| version.is_current)?;
     current.recipe.as_ref()
 }
@@ -145,7 +145,7 @@ pub(super) fn describe_updates(
     arguments: &CatalogArguments,
     workspace: &WorkspaceStub,
 ) -> String {
-    if views.iter().all(|view| installed(view).is_none()) {
+    if views.iter().all(|view| installed_recipe(view).is_none()) {
         return String::new();
     }
 
@@ -157,7 +157,7 @@ pub(super) fn describe_updates(
     };
 
     let lines = views.iter().filter_map(|view| {
-        let current = installed(view)?;
+        let current = installed_recipe(view)?;
         let entry = catalog.find(current.name.as_str()).ok().filter(|entry| entry.is_origin_of(view))?;
         let newest = &entry.recipe.id;
         let command = with_workspace(&format!("{} --name {} --update", newest.name, view.name), workspace);
@@ -170,7 +170,7 @@ pub(super) fn describe_updates(
     });
 
     let warnings = views.iter().flat_map(|view| {
-        let warnings = installed(view).into_iter().flat_map(|recipe| recipe.warnings(crate::system::now()));
+        let warnings = installed_recipe(view).into_iter().flat_map(|recipe| recipe.warnings(crate::system::now()));
         warnings.map(|warning| format!("{}: warning: {}\n", view.name, printable(&warning)))
     });
     warnings.chain(lines).collect()
@@ -199,7 +199,7 @@ impl Installation<'_> {
             };
         };
 
-        match installed(before).filter(|recipe| recipe.name == wanted.name) {
+        match installed_recipe(before).filter(|recipe| recipe.name == wanted.name) {
             None => {
                 Err(refused(format!("`{name}` exists, and runs something else"))
                     .next("choose another name with --name"))

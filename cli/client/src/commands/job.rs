@@ -52,14 +52,14 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResul
         JobVerb::List { application, limit } => list(connection, application.as_ref(), *limit).await,
         JobVerb::Show { job } => {
             let view = connection.client.job(*job).await.map_err(connection.failed(format!("show job {job}")))?;
-            let names = names(connection).await?;
+            let names = fetch_names(connection).await?;
             let named_job = NamedJob::new(&view, &view.job, &names);
             connection.print(&named_job, detail)
         }
         JobVerb::Follow { job } => {
             let view = follow(connection, *job, &format!("finish job {job}")).await?;
-            // The exit code is that of the job, even if the names cannot be read.
-            let names = names(connection).await.unwrap_or_default();
+            // The job's result decides the exit code, even if the names cannot be read.
+            let names = fetch_names(connection).await.unwrap_or_default();
             let named_job = NamedJob::new(&view, &view.job, &names);
             connection.print(&named_job, |_| describe_end(&view.job, &view.urls) + &first_steps(&view))
         }
@@ -119,7 +119,7 @@ async fn list(connection: &Connection, application: Option<&ApplicationName>, li
     let filter = JobFilter { application, limit: Some(limit.into()), before: None, runs: Some(true), data: Some(true) };
     let jobs = connection.client.get(&LIST, (), &filter).await.map_err(connection.failed(ACTION))?;
 
-    let names = names(connection).await?;
+    let names = fetch_names(connection).await?;
     let jobs: Vec<_> = jobs.iter().map(|job| NamedJob::new(job, job, &names)).collect();
     connection.print(&jobs, |jobs| {
         let rows = jobs.iter().map(row);
@@ -151,7 +151,7 @@ impl<'a, T> NamedJob<'a, T> {
     }
 }
 
-async fn names(connection: &Connection) -> CommandResult<Names> {
+async fn fetch_names(connection: &Connection) -> CommandResult<Names> {
     let views = connection.client.applications(None, None).await.map_err(connection.failed("list the applications"))?;
     Ok(views.into_iter().map(|view| (view.id, view)).collect())
 }

@@ -48,7 +48,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
             remove: arguments.remove,
             instead_of: Vec::new(),
         };
-        change(connection, name, &view, request).await?;
+        change_kept_paths(connection, name, &view, request).await?;
         view = connection.application(name).await?;
     }
 
@@ -72,7 +72,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
 }
 
 /// Changes the kept paths, and waits for the release that carries their files over.
-async fn change(
+async fn change_kept_paths(
     connection: &Connection,
     name: &ApplicationName,
     view: &ApplicationView,

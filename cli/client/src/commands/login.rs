@@ -87,7 +87,7 @@ pub(crate) async fn run(arguments: &LoginArguments, global: &GlobalArguments) ->
     let url = &resolve_url(&arguments.cluster, &logins)?;
     let target = LoginTarget {
         url,
-        authority: authority(arguments, global, &logins, url).await?,
+        authority: load_authority_certificate(arguments, global, &logins, url).await?,
         global,
         action: format!("log in to {url}"),
     };
@@ -130,7 +130,7 @@ async fn authenticate(
     }
 
     let token = if arguments.token_stdin {
-        Some(secrets.token()?)
+        Some(secrets.read_token()?)
     } else {
         let saved_token = logins.get(target.url).map(|login| login.token.clone());
         token_variable().or(saved_token)
@@ -174,7 +174,7 @@ pub(crate) async fn log_out(connection: &Connection) -> CommandResult {
 }
 
 /// The authority's certificate (PEM): from a file, fetched and checked, or from an earlier login.
-async fn authority(
+async fn load_authority_certificate(
     arguments: &LoginArguments,
     global: &GlobalArguments,
     logins: &Logins,

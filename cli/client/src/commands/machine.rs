@@ -91,7 +91,7 @@ pub struct MachineFacts {
     pub node: Option<NodeFacts>,
     pub program: InstalledProgram,
     pub firewall: Firewall,
-    /// Its addresses on its default routes.
+    /// The machine's addresses on its default routes.
     pub outgoing: Vec<std::net::IpAddr>,
 }
 
@@ -115,7 +115,7 @@ pub struct NodeFacts {
 }
 
 impl NodeFacts {
-    /// The ports of its router, if it has one.
+    /// The ports of the node's router, if the node has a router.
     pub fn router_ports(&self) -> Vec<u16> {
         if !self.roles.contains(&Role::Router) {
             return Vec::new();

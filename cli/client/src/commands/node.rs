@@ -80,7 +80,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
         NodeVerb::Show { node } => show(connection, connection.node(node).await?).await,
         NodeVerb::Drain { node, detach, yes } => {
             let node = connection.node(node).await?;
-            drain::review(connection, node, *yes).await?;
+            drain::confirm_risky_drain(connection, node, *yes).await?;
             drain::run(connection, node, *detach).await
         }
         NodeVerb::Address { node, addresses } => {
@@ -103,12 +103,12 @@ async fn list(connection: &Connection) -> CommandResult {
 }
 
 async fn show(connection: &Connection, node: NodeId) -> CommandResult {
-    let view = view(connection, node, &format!("show node {node}")).await?;
+    let view = fetch_node(connection, node, &format!("show node {node}")).await?;
     connection.print(&view, detail)
 }
 
-/// One node. If it does not exist, the error points to the list.
-async fn view(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
+/// Fetches a node. If the node does not exist, the error points to the list of nodes.
+async fn fetch_node(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
     connection.client.node(node).await.map_err(connection.failed(action)).map_err(suggest_list)
 }
 

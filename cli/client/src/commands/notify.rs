@@ -54,7 +54,7 @@ pub(crate) enum NotifyVerb {
   pm notify add ntfy --me < topic-url.txt      for everything that you may see")]
 pub(crate) struct AddArguments {
     /// email, slack, mattermost, discord, teams, telegram, ntfy or webhook.
-    #[arg(value_parser = kind)]
+    #[arg(value_parser = parse_channel_kind)]
     kind: ChannelKind,
     /// The address, for email.
     address: Option<String>,
@@ -83,7 +83,7 @@ pub(crate) struct MailServerArguments {
     user: Option<String>,
 }
 
-fn kind(text: &str) -> Result<ChannelKind, String> {
+fn parse_channel_kind(text: &str) -> Result<ChannelKind, String> {
     let expected = "email, slack, mattermost, discord, teams, telegram, ntfy or webhook";
     serde_json::from_value(text.to_ascii_lowercase().into()).map_err(|_| format!("use {expected}"))
 }

@@ -21,13 +21,13 @@ pub(crate) enum RegistryVerb {
 Every developer of the workspace can use the login, and a Dockerfile can read it: use a token that may only pull.")]
     Add {
         /// The host in the names of images.
-        #[arg(value_parser = host)]
+        #[arg(value_parser = parse_host)]
         registry: String,
         /// The user name. The password is asked for, or read from standard input.
         #[arg(long)]
         username: Option<String>,
         /// The host to ask instead.
-        #[arg(long, value_name = "HOST", value_parser = host)]
+        #[arg(long, value_name = "HOST", value_parser = parse_host)]
         mirror: Option<String>,
     },
     /// List the registries of the workspace.
@@ -35,12 +35,12 @@ Every developer of the workspace can use the login, and a Dockerfile can read it
     /// Remove a registry. Releases that were pulled from it keep working.
     Remove {
         /// The host in the names of images.
-        #[arg(value_parser = host)]
+        #[arg(value_parser = parse_host)]
         registry: String,
     },
 }
 
-fn host(text: &str) -> Result<String, &'static str> {
+fn parse_host(text: &str) -> Result<String, &'static str> {
     registry_name(text).ok_or("expected a hostname with an optional port, such as ghcr.io")
 }
 

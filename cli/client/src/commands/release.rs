@@ -70,14 +70,14 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
         }
         ReleaseVerb::Show { application, release } => show(connection, application, *release).await,
         ReleaseVerb::Promote(arguments) => promote::run(connection, arguments).await,
-        ReleaseVerb::Start(target) => act(connection, target, VersionAction::Start).await,
-        ReleaseVerb::Stop(target) => act(connection, target, VersionAction::Stop).await,
-        ReleaseVerb::Deregister(target) => act(connection, target, VersionAction::Deregister).await,
+        ReleaseVerb::Start(target) => run_release_action(connection, target, VersionAction::Start).await,
+        ReleaseVerb::Stop(target) => run_release_action(connection, target, VersionAction::Stop).await,
+        ReleaseVerb::Deregister(target) => run_release_action(connection, target, VersionAction::Deregister).await,
         ReleaseVerb::Rollback(arguments) => rollback::run(connection, arguments).await,
     }
 }
 
-async fn act(connection: &Connection, target: &ReleaseTarget, step: VersionAction) -> CommandResult {
+async fn run_release_action(connection: &Connection, target: &ReleaseTarget, step: VersionAction) -> CommandResult {
     let name = &target.application;
     let release = target.release;
     let path = (connection.application(name).await?.id, release, step);

@@ -66,7 +66,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
         RepositoryVerb::Previews(arguments) => previews::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
-            let view = view(connection, id, application).await?;
+            let view = fetch_repository_view(connection, id, application).await?;
             connection.print(&view, describe)
         }
         RepositoryVerb::Fetch { application, detach } => {
@@ -76,7 +76,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
         RepositoryVerb::Disconnect { application } => {
             let id = connection.application(application).await?.id;
             // Fails if there is no repository.
-            view(connection, id, application).await?;
+            fetch_repository_view(connection, id, application).await?;
             let action = format!("disconnect the repository of `{application}`");
             connection.change(&DISCONNECT, id, &(), &action).await?;
             connection.print(&serde_json::json!({}), |_| {
@@ -89,9 +89,9 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
 async fn renew(connection: &Connection, name: &ApplicationName, arguments: &keys::KeyArguments) -> CommandResult {
     let action = format!("renew the credentials for the repository of `{name}`");
     let id = connection.application(name).await?.id;
-    let url = view(connection, id, name).await?.url;
+    let url = fetch_repository_view(connection, id, name).await?.url;
 
-    let mut credentials = keys::make(arguments, name, &url, &action)?;
+    let mut credentials = keys::obtain_credentials(arguments, name, &url, &action)?;
     if credentials.keys == Keys::default() {
         // The cluster keeps the user name, so only the password is needed.
         credentials.keys.password = Some(Secrets::new(&action).ask("New token or password")?);
@@ -105,7 +105,7 @@ async fn renew(connection: &Connection, name: &ApplicationName, arguments: &keys
     })
 }
 
-async fn view(connection: &Connection, id: ApplicationId, name: &ApplicationName) -> CommandResult<RepositoryView> {
+async fn fetch_repository_view(connection: &Connection, id: ApplicationId, name: &ApplicationName) -> CommandResult<RepositoryView> {
     connection.get(&VIEW, id, &format!("show the repository of `{name}`")).await
 }
 
@@ -165,7 +165,7 @@ fn command_error(fetch: FetchError, action: &str) -> CommandError {
 /// Deploys the newest commit, and shows the progress.
 async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationName, is_detached: bool) -> CommandResult {
     let action = format!("deploy `{name}` from its repository");
-    let before = last_fetch(&view(connection, id, name).await?).map(|fetch| fetch.ended);
+    let before = last_fetch(&fetch_repository_view(connection, id, name).await?).map(|fetch| fetch.ended);
     connection.change(&FETCH, id, &(), &action).await?;
     if is_detached {
         let line =
@@ -219,7 +219,7 @@ async fn wait_for_outcome(
 
     loop {
         ticker.tick().await;
-        let view = view(connection, id, name).await?;
+        let view = fetch_repository_view(connection, id, name).await?;
         let is_done = !view.waiting.contains(&branch_of(&view));
         if let Some(outcome) = last_fetch(&view).filter(|fetch| is_done && Some(fetch.ended) > before) {
             return Ok(outcome.clone());
@@ -231,7 +231,7 @@ async fn wait_for_outcome(
             followed_job = Some(job);
             // A failed job is no error here, because the outcome of the fetch has the reason.
             if let Err(error) = follow(connection, job, action).await
-                && error.exit_code == crate::connection::follow::INTERRUPTED
+                && error.exit_code == crate::connection::follow::INTERRUPTED_EXIT_CODE
             {
                 return Err(error);
             }

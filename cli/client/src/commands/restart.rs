@@ -23,20 +23,20 @@ pub(crate) struct RestartArguments {
 
 /// Restarts an application.
 pub(crate) async fn run(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
-    act(connection, arguments, &RESTART, "restart").await
+    run_action(connection, arguments, &RESTART, "restart").await
 }
 
 /// Stops an application.
 pub(crate) async fn stop(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
-    act(connection, arguments, &STOP, "stop").await
+    run_action(connection, arguments, &STOP, "stop").await
 }
 
 /// Starts an application.
 pub(crate) async fn start(connection: &Connection, arguments: &RestartArguments) -> CommandResult {
-    act(connection, arguments, &START, "start").await
+    run_action(connection, arguments, &START, "start").await
 }
 
-async fn act(
+async fn run_action(
     connection: &Connection,
     RestartArguments { application: name, detach }: &RestartArguments,
     endpoint: &Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>>,

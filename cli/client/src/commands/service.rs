@@ -146,7 +146,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
     match verb {
         ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
         ServiceVerb::Show(target) => list::show(connection, target).await,
-        ServiceVerb::Shell(target) => copy::shell(connection, target).await,
+        ServiceVerb::Shell(target) => copy::open_shell(connection, target).await,
         ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
         ServiceVerb::Connect(target) => run_client(connection, target, ClientTask::Connect).await,
         ServiceVerb::Export(target) => {

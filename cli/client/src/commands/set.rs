@@ -32,7 +32,7 @@ pub(crate) struct SetArguments {
     application: ApplicationName,
     /// Values for command, port, image, sleep, exclusive, compress, health, and the keys below health, https, limits,
     /// scale, stop and timeouts [default: list them].
-    #[arg(value_name = "KEY=VALUE", value_parser = assignment)]
+    #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.
     #[arg(long, value_name = "KEY,…", value_delimiter = ',')]
@@ -45,7 +45,7 @@ pub(crate) struct SetArguments {
     detach: bool,
 }
 
-fn assignment(text: &str) -> Result<(String, String), &'static str> {
+fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as port=8080")?;
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -120,7 +120,7 @@ fn held_commit(view: &ApplicationView) -> Option<String> {
 
 /// The state with its reason. Older pacemakers only say what is stopped.
 fn state(view: &ApplicationView) -> Option<String> {
-    let stopped_parts = stopped(view);
+    let stopped_parts = describe_stopped_parts(view);
     if let Some(condition) = &view.condition
         && (stopped_parts.is_none() || condition.state != Condition::Stopped)
     {
@@ -130,7 +130,7 @@ fn state(view: &ApplicationView) -> Option<String> {
 }
 
 /// Describes the parts that were stopped on purpose.
-fn stopped(view: &ApplicationView) -> Option<&'static str> {
+fn describe_stopped_parts(view: &ApplicationView) -> Option<&'static str> {
     Some(match view.stopped.as_ref()? {
         Stopped::All => "stopped",
         Stopped::Background => "workers and crons stopped",
@@ -284,7 +284,7 @@ fn overview(view: &ApplicationView) -> Vec<String> {
             (running + count_running(instance_type), wanted + instance_type.quantity)
         })
     });
-    let note = stopped(view).map_or_else(String::new, |state| format!(" ({state})"));
+    let note = describe_stopped_parts(view).map_or_else(String::new, |state| format!(" ({state})"));
 
     vec![
         view.name.clone(),

@@ -28,9 +28,9 @@ pub(crate) struct TopArguments {
 }
 
 /// The period that is shown, in seconds: short enough to see changes, long enough to read the numbers.
-const SECONDS: u64 = 5;
+const PERIOD_SECONDS: u64 = 5;
 
-/// What the statistics are about.
+/// The subject of the statistics.
 #[derive(Clone, Copy, Debug)]
 enum View {
     Applications,
@@ -76,7 +76,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &TopArguments) -> Co
 impl View {
     async fn fetch(self, connection: &Connection) -> CommandResult<TopSelection> {
         let client = &connection.client;
-        let mut query = StatisticsQuery { last: Some(SECONDS), step: Some(SECONDS), ..StatisticsQuery::default() };
+        let mut query = StatisticsQuery { last: Some(PERIOD_SECONDS), step: Some(PERIOD_SECONDS), ..StatisticsQuery::default() };
         let selection = match self {
             Self::Applications => client.get(&APPLICATIONS, (), &query).await.map(TopSelection::Applications),
             Self::Instances(application) => {

@@ -110,7 +110,7 @@ pub(crate) struct UpArguments {
 
 const ACTION: &str = "set up the cluster";
 /// Machines become pacemakers until there are this many: enough for one to fail.
-const PACEMAKERS: usize = 3;
+const TARGET_PACEMAKER_COUNT: usize = 3;
 /// How long a join token is valid. It is used at once, and again if the join was interrupted.
 const JOIN_TOKEN_TTL: Span = Span::seconds(3600);
 /// How long a new pacemaker may take to catch up with the state.
@@ -174,12 +174,12 @@ async fn set_up(
             join(connection, server, &lost_nodes).await?;
         }
         start(server, progress)?;
-        remember(&connection.url, server)?;
+        remember_server(&connection.url, server)?;
     }
     ports::check_between(connection, servers, &lost_nodes).await?;
     wait_for_pacemakers(connection, servers).await?;
     addresses::record(connection, servers, arguments).await?;
-    access::refresh(&login.client, &login.url).await;
+    access::refresh_endpoints(&login.client, &login.url).await;
 
     let hostname = names::configure(connection, &servers[0], arguments).await?;
     let is_complete = match restore {
@@ -198,7 +198,7 @@ async fn set_up(
     };
 
     advise_on_versions(servers, progress);
-    ports::advise(servers, &hostname, progress).await;
+    ports::print_advice(servers, &hostname, progress).await;
     Box::pin(report::print(&login, &servers[0], &hostname, arguments)).await?;
     if is_complete { Ok(()) } else { Err(CommandError::problems_found()) }
 }
@@ -218,7 +218,7 @@ fn start_first(
             restore.send_to(first)?;
         } else {
             progress.line(&format!("{first}: creating the cluster"));
-            let hostname = names::hostname(first, arguments)?.to_string();
+            let hostname = names::choose_hostname(first, arguments)?.to_string();
             first.run_step::<()>(&Step::Create { hostname })?;
         }
         first.inspect()?;
@@ -261,7 +261,7 @@ async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<
     let client = &connection.client;
     let mut pacemakers = client.nodes().await.map_err(connection.failed(ACTION))?;
     pacemakers.retain(|node| node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0));
-    if pacemakers.len() == PACEMAKERS
+    if pacemakers.len() == TARGET_PACEMAKER_COUNT
         && let Some(down) = pacemakers.iter().find(|node| node.state == NodeState::Down)
     {
         let reason = format!("node {} is down, but keeps the place of a pacemaker that {server} could take", down.id);
@@ -270,7 +270,7 @@ async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<
     }
 
     let mut roles = vec![Role::Heart, Role::Router];
-    if pacemakers.len() < PACEMAKERS {
+    if pacemakers.len() < TARGET_PACEMAKER_COUNT {
         roles.push(Role::Pacemaker);
     }
 
@@ -289,7 +289,7 @@ async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<
 }
 
 /// Records how a node was reached, for `pm cluster upgrade`.
-fn remember(url: &str, server: &Server<'_>) -> CommandResult {
+fn remember_server(url: &str, server: &Server<'_>) -> CommandResult {
     let mut logins = Logins::load()?;
     if let Some(login) = logins.get_mut(url)
         && let Some(node) = &server.facts.node

@@ -56,7 +56,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResu
     match verb {
         UserVerb::Invite(arguments) => invite::run(connection, arguments).await,
         UserVerb::List => {
-            let accounts = users(connection).await?;
+            let accounts = fetch_users(connection).await?;
             connection.print(&accounts, |accounts| {
                 let header = ["NAME", "ROLES", "LOGS IN WITH", "LAST LOGIN"];
                 table(&header, accounts.iter().map(row))
@@ -64,23 +64,23 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResu
         }
         UserVerb::Show { name: None } => whoami(connection).await,
         UserVerb::Show { name: Some(name) } => {
-            let account = user(connection, name, format!("show `{name}`")).await?;
+            let account = find_user(connection, name, format!("show `{name}`")).await?;
             connection.print(&account, describe)
         }
         UserVerb::Role(arguments) => role::run(connection, arguments).await,
         UserVerb::Key(verb) => key::run(connection, verb).await,
-        UserVerb::Groups => groups(connection).await,
+        UserVerb::Groups => list_groups(connection).await,
         UserVerb::Remove { name, keep_tokens, yes } => remove(connection, name, *keep_tokens, *yes).await,
         UserVerb::Provider(arguments) => provider::run(connection, arguments).await,
     }
 }
 
-async fn users(connection: &Connection) -> CommandResult<Vec<UserView>> {
+async fn fetch_users(connection: &Connection) -> CommandResult<Vec<UserView>> {
     connection.get(&LIST, (), LIST.action).await
 }
 
-async fn user(connection: &Connection, name: &UserName, action: String) -> CommandResult<UserView> {
-    users(connection).await?.into_iter().find(|user| user.name == *name).ok_or_else(|| {
+async fn find_user(connection: &Connection, name: &UserName, action: String) -> CommandResult<UserView> {
+    fetch_users(connection).await?.into_iter().find(|user| user.name == *name).ok_or_else(|| {
         let reason = "there is no user with this name";
         CommandError::new(code::NOT_FOUND, action, reason).next("`pm user list` lists the users")
     })
@@ -155,7 +155,7 @@ fn row(user: &UserView) -> Vec<String> {
     ]
 }
 
-async fn groups(connection: &Connection) -> CommandResult {
+async fn list_groups(connection: &Connection) -> CommandResult {
     let groups = connection.get(&GROUPS, (), GROUPS.action).await?;
     connection.print(&groups, |groups| {
         let row = |group: &GroupView| vec![group.name.clone(), describe_roles(&group.roles)];
@@ -165,7 +165,7 @@ async fn groups(connection: &Connection) -> CommandResult {
 
 async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is_confirmed: bool) -> CommandResult {
     let action = format!("remove `{name}`");
-    let account = user(connection, name, action.clone()).await?;
+    let account = find_user(connection, name, action.clone()).await?;
 
     if !is_confirmed {
         let tokens = match (account.tokens.is_empty(), keeps_tokens) {

@@ -33,7 +33,7 @@ pub(crate) struct ValidateArguments {
 const ACTION: &str = "validate the manifest";
 
 /// The number of future runs that are shown for each cron.
-const TIMES: usize = 5;
+const SHOWN_RUN_COUNT: usize = 5;
 
 /// The next runs of a cron, in its time zone.
 #[derive(Debug, Serialize)]
@@ -85,7 +85,7 @@ fn check(path: &Path, output: Output) -> CommandResult {
     )
 }
 
-/// What a cluster of this release would refuse in the version.
+/// The reasons why a cluster of this release would refuse `spec`.
 fn refusals(spec: &VersionSpec) -> Vec<String> {
     let type_runtimes = spec.instance_types.iter().map(|instance_type| {
         let subject = format!("instance type `{}`", instance_type.name);
@@ -173,7 +173,7 @@ fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron
 
 fn next_times(cron: &CronSpec, now: Timestamp) -> Vec<Timestamp> {
     let next = |after| cron.runspec.next_after(after, &cron.timezone);
-    std::iter::successors(next(now), |previous| next(*previous)).take(TIMES).collect()
+    std::iter::successors(next(now), |previous| next(*previous)).take(SHOWN_RUN_COUNT).collect()
 }
 
 #[cfg(test)]

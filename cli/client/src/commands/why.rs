@@ -24,7 +24,7 @@ pub(crate) struct WhyArguments {
     subject: Subject,
 }
 
-/// What `pm why` explains.
+/// The subject that `pm why` explains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     /// An application of the workspace.

@@ -89,7 +89,7 @@ pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Comman
         WorkspaceVerb::Create(arguments) => create(connection, arguments).await,
         WorkspaceVerb::Set(arguments) => set(connection, arguments).await,
         WorkspaceVerb::Delete { stub } => delete(connection, stub).await,
-        WorkspaceVerb::Limit(arguments) => limit(connection, arguments).await,
+        WorkspaceVerb::Limit(arguments) => change_limits(connection, arguments).await,
     }
 }
 
@@ -161,7 +161,7 @@ async fn delete(connection: &Connection, stub: &WorkspaceStub) -> CommandResult 
 }
 
 /// Changes the given limits, and shows all of them.
-async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandResult {
+async fn change_limits(connection: &Connection, arguments: &LimitArguments) -> CommandResult {
     let stub = &arguments.stub;
     let action = format!("limit workspace `{stub}`");
     let client = &connection.client;

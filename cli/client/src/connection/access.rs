@@ -62,7 +62,7 @@ pub struct GlobalArguments {
 /// The largest certificate file that is read; ours have one kilobyte.
 const AUTHORITY_MAX_BYTES: u64 = 64 * 1024;
 /// How a certificate begins.
-const PEM: &str = "-----BEGIN";
+const PEM_PREFIX: &str = "-----BEGIN";
 /// How old the list of pacemakers of a login may get before it is asked for again.
 const ENDPOINTS_AGE: Span = Span::seconds(10);
 /// The limit for that request: the command has finished already, and only the next command benefits.
@@ -143,12 +143,12 @@ impl Access {
 /// The token in `PM_TOKEN`.
 pub(crate) fn token_variable() -> Option<String> {
     let token = std::env::var("PM_TOKEN").ok()?;
-    // Its value may come from a file, with any line ending.
+    // The token may come from a file, with any line ending.
     let token = token.trim();
     (!token.is_empty()).then(|| token.to_owned())
 }
 
-/// The URLs in a comma-separated list, then those that the login knows.
+/// The URLs in the comma-separated `url`, followed by the URLs that are saved in `login`.
 fn endpoints(url: &str, login: Option<&Login>) -> Vec<String> {
     let mut endpoints: Vec<String> =
         url.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).filter(|url| !url.is_empty()).collect();
@@ -163,7 +163,7 @@ fn endpoints(url: &str, login: Option<&Login>) -> Vec<String> {
 /// Reads the certificate of an authority.
 pub(crate) fn read_authority(path: &Path) -> CommandResult<String> {
     // The value may be the certificate itself: where variables are configured, there is often no place for files.
-    if let Some(text) = path.to_str().filter(|text| text.starts_with(PEM)) {
+    if let Some(text) = path.to_str().filter(|text| text.starts_with(PEM_PREFIX)) {
         return Ok(text.to_owned());
     }
 
@@ -178,7 +178,7 @@ pub(crate) fn read_authority(path: &Path) -> CommandResult<String> {
 ///
 /// Runs after a successful command, at most every ten seconds, and never fails. While only one pacemaker is known, it
 /// runs every time, because clusters grow in their first minutes.
-pub(crate) async fn refresh(client: &Client, url: &str) {
+pub(crate) async fn refresh_endpoints(client: &Client, url: &str) {
     let Ok(mut logins) = Logins::load() else {
         return;
     };

@@ -121,12 +121,12 @@ impl Logins {
         }
     }
 
-    /// The login for a URL; for a comma-separated list, that of the first URL that has a login.
+    /// The login for a URL. For a comma-separated list, returns the first login that is found.
     pub(crate) fn get(&self, url: &str) -> Option<&Login> {
         url.split(',').find_map(|url| self.clusters.get(&normalize_url(url.trim())))
     }
 
-    /// What to do about a URL without a token. Using another port of a known machine is an easy mistake.
+    /// The advice for a URL without a token. Using another port of a known machine is an easy mistake.
     pub(crate) fn advice(&self, url: &str) -> String {
         let host = |url: &str| {
             let url = url.replacen("://localhost:", "://127.0.0.1:", 1);

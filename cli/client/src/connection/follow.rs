@@ -24,7 +24,7 @@ const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 /// Begins another line of advice, aligned with the text after "next:".
 pub(crate) const NEXT_LINE: &str = "\n        ";
 /// The exit code of an interrupted process, by the convention of shells.
-pub(crate) const INTERRUPTED: u8 = 130;
+pub(crate) const INTERRUPTED_EXIT_CODE: u8 = 130;
 
 /// Follows a job to its end. `action` completes "could not …".
 ///
@@ -47,8 +47,8 @@ pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) ->
         }
     };
 
-    output.rest().await;
-    parts.rest().await;
+    output.print_remaining().await;
+    parts.print_remaining().await;
     printed_steps.show(connection, &view);
     connection.progress.clear();
 
@@ -80,7 +80,7 @@ fn interruption(job: JobId, action: &str) -> CommandError {
     )
     .next(format!("`pm job follow {job}` shows its progress, and `pm job abort {job}` undoes what can be undone"))
     .job(job)
-    .exit_code(INTERRUPTED)
+    .exit_code(INTERRUPTED_EXIT_CODE)
 }
 
 /// The failure of a job, with its last output.
@@ -166,16 +166,16 @@ struct StepsShown {
     ended: Vec<StepName>,
     current_step: Option<StepName>,
     /// The number of printed findings.
-    findings: usize,
+    finding_count: usize,
     /// The number of printed moves.
-    moved: usize,
+    move_count: usize,
 }
 
 impl StepsShown {
     fn show(&mut self, connection: &Connection, view: &JobView) {
         let progress = &connection.progress;
-        for moved in view.story.moved.iter().skip(self.moved) {
-            self.moved += 1;
+        for moved in view.story.moved.iter().skip(self.move_count) {
+            self.move_count += 1;
             progress.line(&format!(
                 "Moved instance {} of `{}` from node {} to node {}.",
                 moved.instance, moved.name, moved.from, moved.to
@@ -204,8 +204,8 @@ impl StepsShown {
             }
         }
 
-        for finding in view.story.findings.iter().skip(self.findings) {
-            self.findings += 1;
+        for finding in view.story.findings.iter().skip(self.finding_count) {
+            self.finding_count += 1;
             progress.item(finding);
         }
     }

@@ -15,13 +15,13 @@ use crate::terminal::output::ago;
 use crate::terminal::suggestion::application_argument;
 
 /// Lines shown per instance: the end of a message, since there is more on the screen.
-const LINES: u32 = 5;
+const LINES_PER_INSTANCE: u32 = 5;
 /// Longer lines are cut; `pm logs` shows all of them.
 const LINE_MAX_CHARACTERS: usize = 300;
 /// The most instances whose output is shown; people would not read more.
 const INSTANCES_MAX: usize = 3;
 /// How long to wait for each instance: an unreachable node must not block the other output.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const INSTANCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The last output of these instances, as lines of an explanation. Leaves out what cannot be read; `pm logs` says why.
 pub(crate) async fn collect(
@@ -31,7 +31,7 @@ pub(crate) async fn collect(
 ) -> Vec<String> {
     let mut lines = Vec::new();
     for gone in instances.into_iter().take(INSTANCES_MAX) {
-        let Ok(Some(text)) = tokio::time::timeout(TIMEOUT, read(connection, gone.id)).await else {
+        let Ok(Some(text)) = tokio::time::timeout(INSTANCE_TIMEOUT, read(connection, gone.id)).await else {
             continue;
         };
         lines.push(heading(gone, view));
@@ -55,7 +55,7 @@ fn heading(gone: &GoneInstance, view: &ApplicationView) -> String {
 
 async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<String>> {
     let read = async |lines| connection.client.instance_log(instance, LogPosition::LastLines(lines), false).await.ok();
-    let chunk = read(LINES).await?;
+    let chunk = read(LINES_PER_INSTANCE).await?;
     let mut lines = printable_lines(&chunk.bytes);
     if !chunk.is_end {
         // A line of megabytes came first. Only the last line is needed: it says how the process ended.

@@ -18,7 +18,7 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
 
 /// The reason why a comparison is shown again.
-pub(crate) const STALE: &str = "the application has changed since that comparison";
+pub(crate) const STALE_COMPARISON_REASON: &str = "the application has changed since that comparison";
 
 /// The flags `--dry-run` and `--yes`.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ impl Connection {
 
         let dry_run = self.compare(endpoint, names, body, action).await?.unwrap_or_default();
         self.ask_for_consent(&dry_run, action)?;
-        Ok(if self.asks() { dry_run.id } else { None })
+        Ok(if self.asks_for_confirmation() { dry_run.id } else { None })
     }
 
     /// Deploys an application's code again. `request` makes the body that confirms a comparison. If that comparison is
@@ -85,20 +85,20 @@ impl Connection {
             let key = idempotency_key()?;
             let started = self.client.change(endpoint, application, &body, Some(&key)).await;
             match started.map_err(self.failed(action)) {
-                Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE),
+                Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE_COMPARISON_REASON),
                 started => return started,
             }
         }
     }
 
     /// True if a person is asked before a risky change.
-    pub(crate) fn asks(&self) -> bool {
+    pub(crate) fn asks_for_confirmation(&self) -> bool {
         self.review.asks && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
     /// False for a script that gets JSON, whose stderr is reserved for an error.
     pub(crate) fn shows_comparisons(&self) -> bool {
-        self.review.is_dry_run || !self.output.is_json() || self.asks() || self.confirms.borrow().is_some()
+        self.review.is_dry_run || !self.output.is_json() || self.asks_for_confirmation() || self.confirms.borrow().is_some()
     }
 
     /// Shows a comparison, and asks if it has a warning.
@@ -114,7 +114,7 @@ impl Connection {
             error.story.comparison.clone_from(&dry_run.comparison);
             return Err(error);
         }
-        if !self.asks() {
+        if !self.asks_for_confirmation() {
             return Ok(());
         }
 

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use rustls::CertificateError;
 
 /// The cause if the certificate's authority is not trusted.
-pub(super) const UNTRUSTED: &str =
+pub(super) const UNTRUSTED_AUTHORITY_CAUSE: &str =
     "its certificate was not signed by an authority that this machine or your login trusts";
 
 /// The system's reason, without the error number.
@@ -82,7 +82,7 @@ fn explain_tls(error: &rustls::Error) -> Option<String> {
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => Some("its certificate is for another hostname".to_owned()),
-        rustls::Error::InvalidCertificate(_) => Some(UNTRUSTED.to_owned()),
+        rustls::Error::InvalidCertificate(_) => Some(UNTRUSTED_AUTHORITY_CAUSE.to_owned()),
         _ => None,
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn tool() -> Value {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RankedSection<'a> {
     words_in_text: Reverse<usize>,
-    /// The words of the query in the section's heading, plus those in the path of its page.
+    /// The number of query words in the section's heading, plus the number in the page's path.
     words_in_title: Reverse<usize>,
     length: usize,
     path: &'a str,

@@ -63,7 +63,7 @@ impl Presenter {
     }
 }
 
-/// Reads one JSON value, or several as an array. They are invalid only if they did not fit into the buffer.
+/// Parses one JSON value, or several values as an array. The JSON is invalid only if it did not fit into the buffer.
 fn parse(text: &str) -> Value {
     match Deserializer::from_str(text).into_iter::<Value>().collect::<Result<Vec<_>, _>>() {
         Ok(values) if values.is_empty() => json!(""),

@@ -13,7 +13,7 @@ const ACTION: &str = "find the application of this directory";
 
 /// The application of the nearest project: the application that was deployed from the project, or else the name that
 /// `pm deploy` would use. `existing` are the applications of the workspace.
-pub(crate) fn application(start: &Path, existing: &[ApplicationView]) -> CommandResult<Option<String>> {
+pub(crate) fn find_application(start: &Path, existing: &[ApplicationView]) -> CommandResult<Option<String>> {
     let is_top = |path: &&Path| path.join(".git").exists() || path.join(".hg").exists();
     let top = start.ancestors().find(is_top);
     // Any user can leave a manifest in a directory such as /tmp.

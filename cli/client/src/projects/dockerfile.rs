@@ -13,7 +13,7 @@ use package::BuildContext;
 const HIDDEN_LISTED: usize = 5;
 
 /// The builder's own arguments. The architecture of the node is not known yet.
-const PLATFORM: [(&str, &str); 3] = [("TARGETOS", "linux"), ("TARGETARCH", "*"), ("TARGETPLATFORM", "linux/*")];
+const PLATFORM_ARGUMENTS: [(&str, &str); 3] = [("TARGETOS", "linux"), ("TARGETARCH", "*"), ("TARGETPLATFORM", "linux/*")];
 
 /// The context of an image that is built. The build reports a Dockerfile that cannot be read.
 pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildContext> {
@@ -27,7 +27,7 @@ pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildC
 
 /// The sources of `COPY` and `ADD` in all stages. URLs and here-documents are among them, but match no file.
 fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Vec<String> {
-    let mut variables = BTreeMap::from(PLATFORM.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let mut variables = BTreeMap::from(PLATFORM_ARGUMENTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let mut patterns = Vec::new();
 
     for instruction in parse(dockerfile) {

@@ -24,9 +24,9 @@ const OTHER_FILE: &str = "manifest.yaml";
 pub(crate) struct Manifest {
     /// The file.
     pub(crate) path: PathBuf,
-    /// Its text.
+    /// The manifest's text.
     pub(crate) text: String,
-    /// Its parsed content.
+    /// The parsed manifest.
     pub(crate) checked: CheckedManifest,
     /// The plan, if the project has no manifest.
     pub(crate) plan: Vec<PlanItem>,
@@ -177,14 +177,14 @@ pub(crate) fn find(action: &str, directory: &Path) -> CommandResult<Option<Manif
 /// True if the file exists, unless its keys show that it belongs to another tool, such as Slack. An unreadable file and
 /// Cloud Foundry's `applications` count, so that `read` reports them.
 pub(crate) fn may_be_ours(path: &Path) -> bool {
-    const KEYS: [&str; 4] = ["manifest", "application", "applications", "instances"];
+    const MANIFEST_KEYS: [&str; 4] = ["manifest", "application", "applications", "instances"];
     let length = fs::metadata(path).map_or(0, |metadata| metadata.len());
     let is_small = (1..=MANIFEST_MAX_BYTES as u64).contains(&length);
     let text = if is_small { fs::read(path).ok().and_then(|bytes| common::text::decode(&bytes).ok()) } else { None };
     let parsed = manifest::parse_foreign(&text.unwrap_or_default());
     let entries = parsed.as_ref().map_or(&[][..], |(root, _)| root.entries());
 
-    let has_our_key = entries.iter().any(|entry| KEYS.contains(&entry.key.to_lowercase().as_str()));
+    let has_our_key = entries.iter().any(|entry| MANIFEST_KEYS.contains(&entry.key.to_lowercase().as_str()));
     path.exists() && (entries.is_empty() || has_our_key)
 }
 

@@ -20,7 +20,7 @@ const TRUST_ANY_OWNER: &[&str] = &["-c", "safe.directory=*"];
 pub(crate) struct Project<'a> {
     /// The directory that is packed.
     pub(crate) directory: &'a Path,
-    /// What the user named. An archive, for example, is unpacked into a new directory each time.
+    /// The path that the user gave. An archive, for example, is unpacked into a new directory each time.
     pub(crate) named: &'a Path,
 }
 

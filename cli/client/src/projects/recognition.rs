@@ -19,13 +19,13 @@ use crate::terminal::progress::write_stderr;
 mod tests;
 
 /// The depth to which directories are searched; nothing relevant is deeper.
-const DEPTH: usize = 8;
+const SEARCH_DEPTH_MAX: usize = 8;
 /// The most paths that are read. If there are more, they are of installed packages.
 const PATHS_MAX: usize = 20_000;
 /// The most that is read of a file.
 const TEXT_MAX_BYTES: u64 = 1024 * 1024;
 /// Directories with installed or built files, which are skipped.
-const SKIPPED: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
+const SKIPPED_DIRECTORIES: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "target"];
 
 /// The facts about the cluster and the application.
 #[derive(Clone, Copy)]
@@ -47,12 +47,12 @@ pub(crate) struct RecognitionOptions<'a> {
 impl RecognitionOptions<'_> {
     /// The options for a new application on any cluster.
     pub(crate) fn new(approach: Approach) -> Self {
-        static NOTHING: LazyLock<ExistingApplication> = LazyLock::new(ExistingApplication::default);
+        static NO_EXISTING_APPLICATION: LazyLock<ExistingApplication> = LazyLock::new(ExistingApplication::default);
         Self {
             runtimes: &[],
             toolchains: None,
             approach,
-            existing: Some(&*NOTHING),
+            existing: Some(&*NO_EXISTING_APPLICATION),
             compose: ComposeOptions::default(),
             member: None,
             dockerfile: None,
@@ -191,13 +191,13 @@ impl ApproachArguments {
             let reason = format!("the compose file does not say which of its services is the site: {names}");
             let next = format!("add `--public {first}`, with `:PORT` if its image names none, or `--public none`");
             let question = format!("Which service is the site? {names}, or none");
-            flags.public = vec![answer(&question, action, &reason, next)?];
+            flags.public = vec![ask_or_fail(&question, action, &reason, next)?];
         } else if let paths @ [_, ..] = settings.dockerfile_choices.as_slice() {
             let command = |path: &String| format!("`--dockerfile={}`", common::text::shell_word(path));
             let choices = paths.iter().map(command).collect::<Vec<_>>().join(" or ");
             let next = format!("run `pm deploy` or `pm init` with {choices}");
             let question = format!("Which Dockerfile is for production? {}", paths.join(", "));
-            flags.dockerfile = Some(answer(&question, action, "several Dockerfiles fit", next)?);
+            flags.dockerfile = Some(ask_or_fail(&question, action, "several Dockerfiles fit", next)?);
         } else {
             return Ok(None);
         }
@@ -206,7 +206,7 @@ impl ApproachArguments {
 }
 
 /// Asks a question on the terminal. Without an answer, fails with a reason and a next step.
-fn answer(question: &str, action: &str, reason: &str, next: String) -> CommandResult<String> {
+fn ask_or_fail(question: &str, action: &str, reason: &str, next: String) -> CommandResult<String> {
     let mut answer = String::new();
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
         write!(io::stderr(), "{}: ", host::printable(question))
@@ -235,7 +235,7 @@ pub(crate) fn list(top: &Path) -> BTreeSet<String> {
             }
             if !entry.path().is_dir() {
                 paths.insert(format!("{parent}{name}"));
-            } else if depth < DEPTH && !SKIPPED.contains(&name.as_str()) && !name.starts_with('.') {
+            } else if depth < SEARCH_DEPTH_MAX && !SKIPPED_DIRECTORIES.contains(&name.as_str()) && !name.starts_with('.') {
                 directories.push_back((format!("{parent}{name}/"), depth + 1));
             }
         }

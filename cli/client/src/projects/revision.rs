@@ -25,7 +25,7 @@ fn from_mercurial(directory: &Path) -> Option<Revision> {
     let hg = |arguments: &[&str]| hg(directory, arguments);
     let template = "{node}\n{author|person}\n{desc|firstline}";
     let log = hg(&["log", "--rev", ".", "--template", template])?;
-    revision(&log, hg(&["status"]).is_none_or(|changes| !changes.is_empty()))
+    parse_revision(&log, hg(&["status"]).is_none_or(|changes| !changes.is_empty()))
 }
 
 fn from_git(directory: &Path) -> Option<Revision> {
@@ -38,11 +38,11 @@ fn from_git(directory: &Path) -> Option<Revision> {
         _ => git(directory, &[&["log", "-1"], &format[..], &["--", "."]].concat())?,
     };
     let changes = git(directory, &["status", "--porcelain", "--", "."]);
-    revision(&log, changes.is_none_or(|changes| !changes.is_empty()))
+    parse_revision(&log, changes.is_none_or(|changes| !changes.is_empty()))
 }
 
 /// Parses the lines of a log: the commit, its author, and its subject.
-fn revision(log: &str, is_changed: bool) -> Option<Revision> {
+fn parse_revision(log: &str, is_changed: bool) -> Option<Revision> {
     let mut lines = log.lines();
     let mut next =
         || Some(lines.next()?.chars().filter(|character| !character.is_control()).take(TEXT_MAX_CHARACTERS).collect());

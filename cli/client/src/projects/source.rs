@@ -28,7 +28,7 @@ pub(crate) struct Source {
 }
 
 /// The file endings of archives, and the commands that unpack them.
-const ARCHIVES: [(&str, &[&str]); 8] = [
+const ARCHIVE_FORMATS: [(&str, &[&str]); 8] = [
     (".zip", &["unzip", "-q"]),
     (".tar", &["tar", "-xf"]),
     (".tar.gz", &["tar", "-xzf"]),
@@ -144,8 +144,8 @@ impl Source {
 
         let name = text.to_ascii_lowercase();
         // This also matches `.tar.gz`, which has two extensions.
-        match ARCHIVES.iter().find(|(ending, _)| name.ends_with(ending)) {
-            Some((ending, unpack)) if location.is_file() => unpacked(location, ending, unpack),
+        match ARCHIVE_FORMATS.iter().find(|(ending, _)| name.ends_with(ending)) {
+            Some((ending, unpack)) if location.is_file() => unpack_archive(location, ending, unpack),
             _ => Ok(Self::from_compose_file(location)?.unwrap_or_else(|| Self {
                 directory: location.to_owned(),
                 is_repository: false,
@@ -166,11 +166,11 @@ pub(crate) struct RemoteRevision<'a> {
 }
 
 /// Marks the address of a Mercurial repository, as in package managers.
-const MERCURIAL: &str = "hg+";
+const MERCURIAL_PREFIX: &str = "hg+";
 
 /// True for `https://…`, `ssh://…` and `git@host:path`. A directory may have any other name.
 pub(crate) fn is_repository(text: &str) -> bool {
-    let text = text.strip_prefix(MERCURIAL).unwrap_or(text);
+    let text = text.strip_prefix(MERCURIAL_PREFIX).unwrap_or(text);
     let is_address =
         ["https://", "http://", "ssh://", "git://", "file://"].iter().any(|scheme| text.starts_with(scheme));
     let is_short = text.split_once(':').is_some_and(|(host, _)| host.contains('@') && !host.contains('/'));
@@ -187,7 +187,7 @@ impl RemoteRevision<'_> {
         let name = if name.is_empty() { "source" } else { name };
         let directory = fetched.path().join(name);
 
-        match self.address.strip_prefix(MERCURIAL) {
+        match self.address.strip_prefix(MERCURIAL_PREFIX) {
             Some(address) => self.fetch_by_mercurial(address, &directory, &action)?,
             None => self.fetch_by_git(&directory, &action)?,
         }
@@ -253,7 +253,7 @@ impl RemoteRevision<'_> {
 }
 
 /// Unpacks an archive whose name has this `ending` into a temporary directory, with the command line `unpack`.
-fn unpacked(archive: &Path, ending: &str, unpack: &[&str]) -> CommandResult<Source> {
+fn unpack_archive(archive: &Path, ending: &str, unpack: &[&str]) -> CommandResult<Source> {
     let action = format!("unpack {}", archive.display());
     let fetched = create_temp_dir(&action)?;
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
@@ -338,7 +338,7 @@ fn run_quietly(command: Command, program: &str, action: &str) -> CommandResult {
     output_of(command, program, action).map(drop)
 }
 
-/// Runs a program, and returns its output. If it fails, its messages are the reason of the error.
+/// Runs a program, and returns its output. On failure, the program's messages become the error's reason.
 fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<String> {
     match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::system::HAS_PROC;
 
 /// Removes a directory when standard input is closed: when the last process that holds the other end has ended.
-const SWEEPER: &str = r#"trap '' HUP INT TERM; read -r _; exec rm -rf -- "$1""#;
+const CLEANUP_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r _; exec rm -rf -- "$1""#;
 
 /// A temporary file, which has no name if the system allows that.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl TemporaryDirectory {
     pub(crate) fn new() -> io::Result<Self> {
         let directory = tempfile::Builder::new().prefix("pm-").permissions(Permissions::from_mode(0o700)).tempdir()?;
         let sweeper = Command::new("sh")
-            .args(["-c", SWEEPER, "sh"])
+            .args(["-c", CLEANUP_SCRIPT, "sh"])
             .arg(directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -17,6 +17,6 @@ pub(crate) fn open(url: &str) {
         std::env::var_os("BROWSER").filter(|browser| !browser.is_empty()).unwrap_or_else(|| URL_OPENER.into());
     let mut command = Command::new(program);
     command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    // The browser is not waited for: it ends when the user closes it.
+    // Do not wait for the browser, which runs until the user closes it.
     command.spawn().ok();
 }

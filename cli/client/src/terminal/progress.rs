@@ -12,8 +12,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::output::Output;
 
-/// Redraws of a spinner per second; terminals show no more.
-const TICK: Duration = Duration::from_millis(120);
+/// The time between two redraws of a spinner.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(120);
 
 /// The time between two progress lines, where a bar cannot be shown.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ struct ByteTask {
     total: u64,
 }
 
-/// Who reads the progress.
+/// The audience of the progress output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     /// A person at a terminal.
@@ -97,7 +97,7 @@ impl Progress {
                 let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})")
                     .expect("the template is constant and valid");
                 let bar = ProgressBar::new_spinner().with_style(style).with_message(text.to_owned());
-                bar.enable_steady_tick(TICK);
+                bar.enable_steady_tick(REDRAW_INTERVAL);
                 *self.bar.borrow_mut() = Some(bar);
             }
         }

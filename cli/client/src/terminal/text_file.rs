@@ -12,7 +12,7 @@ const MAX_BYTES: u64 = 1024 * 1024;
 
 /// The text of a file, or of standard input for `-`, in any encoding that editors save.
 pub(crate) fn read(path: &Path) -> CommandResult<String> {
-    let bytes = bytes(path)?;
+    let bytes = read_bytes(path)?;
     // Only comments can be in a legacy encoding: keys and certificates are ASCII.
     Ok(common::text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
@@ -20,14 +20,14 @@ pub(crate) fn read(path: &Path) -> CommandResult<String> {
 /// Like [`read`], but for a page that people will read, where a legacy encoding is an error.
 pub(crate) fn read_page(path: &Path) -> CommandResult<String> {
     let refuse = |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
-    match common::text::decode(&bytes(path)?) {
+    match common::text::decode(&read_bytes(path)?) {
         Ok(text) if text.trim().is_empty() => Err(refuse("it is empty".to_owned())),
         Ok(text) => Ok(text),
         Err(error) => Err(refuse(format!("line {}: {error}", error.line))),
     }
 }
 
-fn bytes(path: &Path) -> CommandResult<Vec<u8>> {
+fn read_bytes(path: &Path) -> CommandResult<Vec<u8>> {
     let action = format!("read {}", path.display());
     let mut bytes = Vec::new();
     let read = if path == Path::new(STANDARD_STREAM) {

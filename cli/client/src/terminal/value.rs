@@ -151,14 +151,14 @@ impl FromStr for Time {
         let count: u64 = text[..text.len() - 1].parse().map_err(|_| not_a_duration())?;
         let seconds = count
             .checked_mul(unit_seconds)
-            .filter(|seconds| *seconds > 0 && *seconds <= LONGEST.as_secs())
+            .filter(|seconds| *seconds > 0 && *seconds <= DURATION_MAX.as_secs())
             .ok_or_else(|| format!("`{text}` is not between 1s and 3650d"))?;
         Ok(Self(Span::seconds(seconds)))
     }
 }
 
 /// Ten years: nothing here needs to last longer, and sums with it fit everywhere.
-const LONGEST: Duration = Duration::from_secs(3650 * 24 * 3600);
+const DURATION_MAX: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 /// Reads `KEY=VALUE`.
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {

@@ -16,7 +16,7 @@ use crate::failure::ClientFailure;
 use crate::input::{self, DumpFile};
 
 /// Converts an archive of `pg_dump` into SQL.
-const UNPACK: &[&str] = &["pg_restore", "--no-owner", "--no-privileges", "--clean", "--if-exists", "--file=-"];
+const UNPACK_COMMAND: &[&str] = &["pg_restore", "--no-owner", "--no-privileges", "--clean", "--if-exists", "--file=-"];
 /// Removes everything before a backup is restored.
 const EMPTY_POSTGRES: &str = "DROP OWNED BY CURRENT_USER CASCADE; CREATE SCHEMA IF NOT EXISTS public";
 /// A query that returns the statements which empty a MySQL database. Triggers are dropped with their tables.
@@ -167,9 +167,9 @@ fn io_error(error: &io::Error) -> ToolError {
     refused(format!("lost the connection to the database's client: {error}"))
 }
 
-/// Starts `pg_restore`, which converts an archive to SQL as it reads it.
+/// Starts `pg_restore`, which converts the archive to a stream of SQL.
 fn unpack(database: &Database, mut archive: impl Read + Send + 'static) -> Result<UnpackedArchive, ToolError> {
-    let mut program = database.command(UNPACK);
+    let mut program = database.command(UNPACK_COMMAND);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut program = database.spawn(&mut program)?;
     let pipes = (program.stdin.take(), program.stdout.take(), program.stderr.take());

@@ -1,4 +1,4 @@
-//! Tests a backup of a database: restores it into an empty one, and counts what it contains afterwards.
+//! Tests a backup by restoring it into an empty database and counting the restored contents.
 
 use std::io::{self, Write as _};
 

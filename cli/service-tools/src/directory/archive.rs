@@ -22,15 +22,15 @@ use crate::failed;
 /// The first bytes of gzip files.
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The exit code of `tar` if files changed while it read them.
-const CHANGED: i32 = 1;
+const FILES_CHANGED_EXIT_CODE: i32 = 1;
 /// The directory in which earlier releases unpacked a backup. A restore that was killed may have left it.
 const LEGACY_STAGING: &str = "./.restoring";
 /// The number of zeros at the end of an archive. If they are missing, files may be missing too.
 const END_BYTES: usize = 1024;
-const INCOMPLETE: &str = "the archive is incomplete: its end is missing";
+const INCOMPLETE_ARCHIVE_MESSAGE: &str = "the archive is incomplete: its end is missing";
 /// The most that is read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The most lines of `tar` that are shown; it may print one for each file.
+/// The maximum number of lines shown from `tar`, which may print a line for each file.
 const LINES_MAX: usize = 20;
 /// Lines of `tar` that only say that it failed, but not why.
 const GENERIC_ERRORS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
@@ -78,14 +78,14 @@ pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> R
         io::copy(&mut archive, &mut encoder).map_err(write_error)?;
     }
 
-    process.end(&[0, CHANGED])?;
+    process.wait_for_exit(&[0, FILES_CHANGED_EXIT_CODE])?;
     encoder.finish().and_then(|mut output| output.flush()).map_err(write_error)
 }
 
 /// Unpacks an archive into an empty directory. Fails if the archive is incomplete.
 pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError> {
     let read_error = |error: io::Error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => failed(INCOMPLETE),
+        io::ErrorKind::UnexpectedEof => failed(INCOMPLETE_ARCHIVE_MESSAGE),
         _ => failed(format!("could not read the archive: {error}")),
     };
 
@@ -134,9 +134,9 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     }
 
     drop(pipe);
-    process.end(&[0])?;
+    process.wait_for_exit(&[0])?;
     if trailing_zeros < END_BYTES {
-        return Err(failed(INCOMPLETE));
+        return Err(failed(INCOMPLETE_ARCHIVE_MESSAGE));
     }
     Ok(())
 }
@@ -177,7 +177,7 @@ impl TarProcess {
     }
 
     /// Waits for `tar` to end. If the exit code is not in `ok_codes`, the last message is the reason.
-    fn end(mut self, ok_codes: &[i32]) -> Result<(), ToolError> {
+    fn wait_for_exit(mut self, ok_codes: &[i32]) -> Result<(), ToolError> {
         let status = self.child.wait().map_err(|error| failed(format!("could not wait for tar: {error}")))?;
         let stderr = self.stderr.take().and_then(|stderr| stderr.join().ok()).unwrap_or_default();
 

@@ -11,7 +11,7 @@ use common::time::Timestamp;
 use crate::ClientTask;
 
 pub(super) fn run(task: ClientTask, root: &Path) -> io::Result<()> {
-    let path = inside(root, &io::read_to_string(io::stdin())?)?;
+    let path = resolve_inside_root(root, &io::read_to_string(io::stdin())?)?;
     if task == ClientTask::List {
         return Ok(serde_json::to_writer(io::stdout().lock(), &list(&path)?)?);
     }
@@ -23,7 +23,7 @@ pub(super) fn run(task: ClientTask, root: &Path) -> io::Result<()> {
 }
 
 /// The real path of a name below the root. Links may not lead out of it.
-fn inside(root: &Path, name: &str) -> io::Result<PathBuf> {
+fn resolve_inside_root(root: &Path, name: &str) -> io::Result<PathBuf> {
     let root = root.canonicalize()?;
     let path = root.join(name).canonicalize()?;
     if !path.starts_with(&root) {
@@ -65,11 +65,11 @@ mod tests {
         std::os::unix::fs::symlink(parent.path(), root.join("link")).unwrap();
 
         let names: Vec<String> =
-            list(&inside(&root, "").unwrap()).unwrap().into_iter().map(|entry| entry.name).collect();
+            list(&resolve_inside_root(&root, "").unwrap()).unwrap().into_iter().map(|entry| entry.name).collect();
 
         assert_eq!(names, ["folder", "a file", "link"]);
         for name in ["..", "link", "folder/../..", &parent.path().to_string_lossy()] {
-            assert!(inside(&root, name).is_err(), "{name}");
+            assert!(resolve_inside_root(&root, name).is_err(), "{name}");
         }
     }
 }

@@ -27,17 +27,17 @@ use super::replace_error;
 use crate::error::ToolError;
 
 /// The number for replaced files that are deleted immediately.
-const DISCARD: u64 = 0;
+const DISCARD_NUMBER: u64 = 0;
 
-const PARTIAL: &str = "partial";
-const NEW: &str = "new";
-const OLD: &str = "old";
-const ENTERING: &str = "entering";
+const PARTIAL_SUFFIX: &str = "partial";
+const NEW_SUFFIX: &str = "new";
+const OLD_SUFFIX: &str = "old";
+const ENTERING_SUFFIX: &str = "entering";
 /// A link to the number that the files in `new` had if an earlier restore replaced them.
-const ORIGIN: &str = "origin";
+const ORIGIN_SUFFIX: &str = "origin";
 
 /// The permissions that the owner of a directory needs to rename its entries.
-pub(super) const OWNER: u32 = 0o700;
+pub(super) const OWNER_PERMISSIONS: u32 = 0o700;
 
 /// The files of a directory, locked for one process at a time.
 pub(super) struct KeptFiles {
@@ -82,7 +82,7 @@ impl KeptFiles {
 
     /// True if an earlier process has begun the restore with this number, but not completed it.
     pub(super) fn is_swapping(&self, number: u64) -> bool {
-        self.state(number, NEW).exists() || self.state(number, ENTERING).exists()
+        self.state(number, NEW_SUFFIX).exists() || self.state(number, ENTERING_SUFFIX).exists()
     }
 
     /// The path of the files that were replaced under a number.
@@ -96,7 +96,7 @@ impl KeptFiles {
 
     /// Lets `fill` use an empty directory, which is deleted afterwards.
     pub(super) fn with_scratch(&self, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
-        let scratch = self.replaced.join(PARTIAL);
+        let scratch = self.replaced.join(PARTIAL_SUFFIX);
         remove_if_present(&scratch).map_err(replace_error)?;
         fs::create_dir(&scratch).map_err(replace_error)?;
 
@@ -106,15 +106,15 @@ impl KeptFiles {
         filled.and(removed)
     }
 
-    /// Replaces the live files with those that `fill` puts into an empty directory, and keeps the old ones under a
-    /// number. Does nothing if the restore with this number is already complete.
+    /// Replaces the live files with the files that `fill` puts into an empty directory, and keeps the replaced files
+    /// under `number`. Does nothing if the restore with this number is already complete.
     pub(super) fn restore(
         &self,
         number: u64,
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
         if !self.has(number) && !self.is_swapping(number) {
-            self.fill(number, &self.state(number, NEW), fill)?;
+            self.fill(number, &self.state(number, NEW_SUFFIX), fill)?;
         }
         self.swap_in(number).map_err(replace_error)
     }
@@ -135,7 +135,7 @@ impl KeptFiles {
         target: &Path,
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
-        let partial = self.state(number, PARTIAL);
+        let partial = self.state(number, PARTIAL_SUFFIX);
         remove_if_present(&partial).map_err(replace_error)?;
         fs::create_dir(&partial).map_err(replace_error)?;
 
@@ -150,14 +150,14 @@ impl KeptFiles {
 
     /// Like [`restore`](Self::restore), but deletes the old files.
     pub(super) fn replace(&self, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
-        self.discard(DISCARD).map_err(replace_error)?;
-        self.restore(DISCARD, fill)?;
-        self.discard(DISCARD).map_err(replace_error)
+        self.discard(DISCARD_NUMBER).map_err(replace_error)?;
+        self.restore(DISCARD_NUMBER, fill)?;
+        self.discard(DISCARD_NUMBER).map_err(replace_error)
     }
 
-    /// Replaces the live files with those that are kept under a number, and keeps the old ones under another.
+    /// Replaces the live files with the files kept under `from`, and keeps the replaced files under `number`.
     pub(super) fn swap(&self, from: u64, number: u64) -> io::Result<()> {
-        let [new, origin] = [NEW, ORIGIN].map(|state| self.state(number, state));
+        let [new, origin] = [NEW_SUFFIX, ORIGIN_SUFFIX].map(|state| self.state(number, state));
         if !self.has(number) && !self.is_swapping(number) {
             if !self.has(from) {
                 let reason = "the old files are no longer on this machine";
@@ -176,13 +176,13 @@ impl KeptFiles {
         if !self.replaced_path(number).exists() {
             self.undo(number)?;
         }
-        for state in [PARTIAL, NEW, ENTERING, ORIGIN] {
+        for state in [PARTIAL_SUFFIX, NEW_SUFFIX, ENTERING_SUFFIX, ORIGIN_SUFFIX] {
             remove_if_present(&self.state(number, state))?;
         }
         remove_if_present(&self.replaced_path(number))
     }
 
-    /// Exchanges the live files with those in `new`. Continues where an earlier process stopped.
+    /// Exchanges the live files with the files in `new`. Continues where an earlier process stopped.
     fn swap_in(&self, number: u64) -> io::Result<()> {
         if !self.replaced_path(number).exists()
             && let Err(error) = self.exchange(number)
@@ -191,18 +191,18 @@ impl KeptFiles {
                 let text = format!("{error}. In addition, not all old files could be put back: {undo_error}");
                 io::Error::new(error.kind(), text)
             })?;
-            remove_if_present(&self.state(number, NEW))?;
+            remove_if_present(&self.state(number, NEW_SUFFIX))?;
             return Err(error);
         }
 
-        for state in [ENTERING, ORIGIN] {
+        for state in [ENTERING_SUFFIX, ORIGIN_SUFFIX] {
             remove_if_present(&self.state(number, state))?;
         }
         sync(&self.replaced)
     }
 
     fn exchange(&self, number: u64) -> io::Result<()> {
-        let [new, entering, old] = [NEW, ENTERING, OLD].map(|state| self.state(number, state));
+        let [new, entering, old] = [NEW_SUFFIX, ENTERING_SUFFIX, OLD_SUFFIX].map(|state| self.state(number, state));
         if !entering.exists() {
             if !old.exists() {
                 fs::create_dir(&old)?;
@@ -220,7 +220,7 @@ impl KeptFiles {
 
     /// Puts everything back that an incomplete exchange has renamed.
     fn undo(&self, number: u64) -> io::Result<()> {
-        let [new, entering, old, origin] = [NEW, ENTERING, OLD, ORIGIN].map(|state| self.state(number, state));
+        let [new, entering, old, origin] = [NEW_SUFFIX, ENTERING_SUFFIX, OLD_SUFFIX, ORIGIN_SUFFIX].map(|state| self.state(number, state));
         if entering.exists() {
             move_entries(&self.live, &entering, &entering)?;
             fs::rename(&entering, &new)?;
@@ -302,7 +302,7 @@ pub(super) fn force_rename(from: &Path, to: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let metadata = fs::symlink_metadata(from)?;
             let mode = metadata.permissions();
-            let writable = Permissions::from_mode(mode.mode() | OWNER);
+            let writable = Permissions::from_mode(mode.mode() | OWNER_PERMISSIONS);
             if !metadata.is_dir() || fs::set_permissions(from, writable).is_err() {
                 return Err(error);
             }
@@ -318,7 +318,7 @@ pub(super) fn force_rename(from: &Path, to: &Path) -> io::Result<()> {
 /// Gives a directory the mode of another, but keeps the owner's permission to change it.
 fn copy_mode(from: &Path, to: &Path) -> io::Result<()> {
     let mode = fs::metadata(from)?.permissions().mode();
-    fs::set_permissions(to, Permissions::from_mode(mode | OWNER))
+    fs::set_permissions(to, Permissions::from_mode(mode | OWNER_PERMISSIONS))
 }
 
 /// Writes everything to the disk, so that it survives a power cut.

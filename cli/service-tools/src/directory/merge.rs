@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::kept::{OWNER, force_rename};
+use super::kept::{OWNER_PERMISSIONS, force_rename};
 use super::replace_error;
 use super::sqlite::{SIDECARS, is_database, with_suffix};
 use crate::error::ToolError;
@@ -74,7 +74,7 @@ impl MovedPaths {
         }
 
         if to.symlink_metadata().is_ok() {
-            // The old file gets a second name, so it stays in place until the new one replaces it.
+            // A hard link lets the old file stay in place until the new file replaces it.
             fs::hard_link(to, displaced)?;
             self.0.push(MovedPath { current: displaced.to_owned(), original: to.to_owned() });
         }
@@ -100,7 +100,7 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
             let mut modes = Vec::new();
             for directory in [from, to].into_iter().filter_map(Path::parent) {
                 let mode = fs::metadata(directory)?.permissions();
-                fs::set_permissions(directory, Permissions::from_mode(mode.mode() | OWNER))?;
+                fs::set_permissions(directory, Permissions::from_mode(mode.mode() | OWNER_PERMISSIONS))?;
                 modes.push((directory, mode));
             }
 

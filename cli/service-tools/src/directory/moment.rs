@@ -101,7 +101,7 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
 fn frozen_pass(tracker: &mut Tracker, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
     let started = Instant::now();
     let freeze = Freeze::begin();
-    tracker.pass(write)?;
+    tracker.run_pass(write)?;
     let has_lasted = freeze.and_then(Freeze::end).is_ok();
     Ok(has_lasted.then(|| started.elapsed()))
 }

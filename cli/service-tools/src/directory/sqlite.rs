@@ -24,7 +24,7 @@ const PAGE_BYTES: u64 = 512;
 /// The endings of files that belong to a database.
 pub(crate) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A database that could not be copied.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Copies {
         self.temp_dir.path().join("originals")
     }
 
-    /// Copies the databases of a part. Returns those that could not be copied, and why.
+    /// Copies the databases of `part`. Returns the databases that could not be copied, with the reasons.
     pub(super) fn add_databases_of(&mut self, part: &Part) -> Vec<CopyFailure> {
         let mut failures = Vec::new();
         let mut pending = vec![part.name.clone()];
@@ -138,7 +138,7 @@ fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
 
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let source = Connection::open_with_flags(from, flags).map_err(to_message)?;
-    source.busy_timeout(TIMEOUT).map_err(to_message)?;
+    source.busy_timeout(TRANSACTION_TIMEOUT).map_err(to_message)?;
     let mut copy = Connection::open(to).map_err(to_message)?;
     // After a power cut, the copy is useless anyway.
     copy.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF;").map_err(to_message)?;

@@ -232,7 +232,7 @@ fn import_changes_only_what_the_archive_names() {
 }
 
 /// The variable with the database in which a process of this program counts until it is killed.
-const COUNTING: &str = "PM_TEST_COUNTING";
+const COUNTER_DATABASE_VARIABLE: &str = "PM_TEST_COUNTING";
 
 /// Commits one number after the other, and records the last one.
 fn count(directory: &Path) {
@@ -249,7 +249,7 @@ fn count(directory: &Path) {
 
 #[test]
 fn backup_has_every_transaction_that_an_application_committed_before() {
-    if let Some(directory) = std::env::var_os(COUNTING) {
+    if let Some(directory) = std::env::var_os(COUNTER_DATABASE_VARIABLE) {
         return count(Path::new(&directory));
     }
     for mode in ["DELETE", "WAL"] {
@@ -265,7 +265,7 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
         let test_name = "backup_has_every_transaction_that_an_application_committed_before";
         let mut counting = Command::new(std::env::current_exe().unwrap())
             .arg(test_name)
-            .env(COUNTING, &live)
+            .env(COUNTER_DATABASE_VARIABLE, &live)
             .stdout(Stdio::null())
             .spawn()
             .unwrap();

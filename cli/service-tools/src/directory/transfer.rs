@@ -22,8 +22,8 @@ use crate::error::ToolError;
 use crate::{ClientTask, DataSelector, failed};
 
 /// Bits that turn the ID of a tree into the numbers of its files, and of the files that they replace.
-const ARRIVED: u64 = 1 << 53;
-const OUTDATED: u64 = 1 << 54;
+const ARRIVED_BIT: u64 = 1 << 53;
+const OUTDATED_BIT: u64 = 1 << 54;
 
 pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) -> Result<(), ToolError> {
     let first = paths.first().ok_or_else(|| failed("the application has no directory service"))?;
@@ -128,11 +128,11 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
             let files = KeptFiles::open(path)?;
             let directory = tree.join(path.file_name().unwrap_or_default());
             if directory.exists() {
-                force_rename(&directory, &files.replaced_path(id | ARRIVED))?;
+                force_rename(&directory, &files.replaced_path(id | ARRIVED_BIT))?;
             }
             // The copy lacks a directory that was added after it.
-            if files.has(id | ARRIVED) || files.is_swapping(id | OUTDATED) {
-                files.swap(id | ARRIVED, id | OUTDATED)?;
+            if files.has(id | ARRIVED_BIT) || files.is_swapping(id | OUTDATED_BIT) {
+                files.swap(id | ARRIVED_BIT, id | OUTDATED_BIT)?;
             }
         }
     }
@@ -140,7 +140,7 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
     let rest = copy.mark_installed()?;
     for path in paths {
         let files = KeptFiles::open(path)?;
-        files.discard(id | OUTDATED)?;
+        files.discard(id | OUTDATED_BIT)?;
 
         let target = files.replaced_directory();
         let received_files = rest.join(REPLACED_FILES).join(target.file_name().unwrap_or_default());
@@ -153,8 +153,8 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
     sync(&rest)
 }
 
-/// Keeps a copy next to the live directories, under a number, and the `earlier` files under theirs. The leader reads
-/// the sizes from the last line.
+/// Keeps a copy next to the live directories under `number`, and the `earlier` files under their own numbers. The
+/// leader reads the sizes from the last line of the output.
 fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64, earlier: &[u64]) -> io::Result<()> {
     let tree = copy.tree()?.ok_or(io::ErrorKind::NotFound)?;
     let mut sizes = BTreeMap::new();

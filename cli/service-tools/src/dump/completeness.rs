@@ -2,7 +2,7 @@
 //! between two statements.
 
 /// The first lines of dumps, and the last ones that the same programs write.
-const DUMPS: [(&str, &str); 5] = [
+const FIRST_AND_LAST_LINES: [(&str, &str); 5] = [
     ("-- PostgreSQL database dump", "-- PostgreSQL database dump complete"),
     ("-- PostgreSQL database cluster dump", "-- PostgreSQL database cluster dump complete"),
     ("-- MySQL dump ", "-- Dump completed"),
@@ -27,13 +27,13 @@ impl Completeness {
 
         let is_header =
             |header: &str| if header.ends_with(' ') { text.starts_with(header) } else { text.trim_end() == header };
-        if let Some((_, end)) = DUMPS.iter().find(|(header, _)| is_header(header)) {
+        if let Some((_, end)) = FIRST_AND_LAST_LINES.iter().find(|(header, _)| is_header(header)) {
             self.missing.push(*end);
         }
     }
 
     /// The missing last line, if any.
-    pub(super) fn missing(&self) -> Option<&'static str> {
+    pub(super) fn missing_last_line(&self) -> Option<&'static str> {
         self.missing.first().copied()
     }
 }

@@ -9,8 +9,8 @@ pub(super) struct Databases {
 }
 
 impl Databases {
-    /// What follows belongs to this database.
-    pub(super) fn change(&mut self, name: &str) {
+    /// Records that the following statements belong to the database `name`.
+    pub(super) fn switch_to(&mut self, name: &str) {
         self.current = name.trim_matches(['\'', '"', '`']).to_owned();
     }
 

@@ -7,7 +7,7 @@ use common::manifest::extensions::EXTENSIONS;
 /// Compares the extensions of a dump with those of the database.
 #[derive(Debug, Default)]
 pub(super) struct Extensions {
-    /// The schema of each installed extension; empty for those that the application may create.
+    /// The schema of each installed extension; empty for extensions that the application may create.
     usable: HashMap<String, String>,
     /// Advice for the user about each difference.
     pub(super) advice: Vec<String>,

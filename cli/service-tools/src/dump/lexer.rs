@@ -24,7 +24,7 @@ pub(super) enum TokenKind {
     Name,
     String,
     Symbol,
-    /// What ends a statement.
+    /// The delimiter that ends a statement.
     Delimiter,
 }
 
@@ -96,16 +96,16 @@ impl Lexer {
                 return None;
             }
             let (kind, length) = self.begin(text);
-            let (_, rest_length) = self.resume(&text[length..], is_end);
+            let (_, rest_length) = self.resume_open_token(&text[length..], is_end);
             return Some((kind, length + rest_length));
         }
 
-        let (kind, length) = self.resume(text, is_end);
+        let (kind, length) = self.resume_open_token(text, is_end);
         (length > 0).then_some((kind, length))
     }
 
-    /// The token that begins here, and the length of what is known of it: all of a word, but only the first quote of a
-    /// string.
+    /// Returns the kind of the token at the start of `text`, and the length recognized so far: a whole word, but only
+    /// the opening quote of a string.
     fn begin(&mut self, text: &[u8]) -> (TokenKind, usize) {
         let is_mysql = self.dialect == Dialect::Mysql;
         if text.starts_with(&self.delimiter) {
@@ -117,12 +117,12 @@ impl Lexer {
             // The client sends a statement there too, whatever the delimiter is.
             b'\\' if is_mysql && matches!(next, Some(b'g' | b'G')) => (TokenKind::Delimiter, 2),
             first if is_space(first) => (TokenKind::Space, count(text, is_space)),
-            b'\'' => self.quotes(TokenKind::String, b'\'', self.has_escapes),
-            b'"' if is_mysql => self.quotes(TokenKind::String, b'"', true),
-            b'"' => self.quotes(TokenKind::Name, b'"', false),
-            b'`' if is_mysql => self.quotes(TokenKind::Name, b'`', false),
+            b'\'' => self.open_quotes(TokenKind::String, b'\'', self.has_escapes),
+            b'"' if is_mysql => self.open_quotes(TokenKind::String, b'"', true),
+            b'"' => self.open_quotes(TokenKind::Name, b'"', false),
+            b'`' if is_mysql => self.open_quotes(TokenKind::Name, b'`', false),
             b'E' | b'e' if !is_mysql && next == Some(b'\'') => {
-                self.quotes(TokenKind::String, b'\'', true);
+                self.open_quotes(TokenKind::String, b'\'', true);
                 (TokenKind::String, 2)
             }
             b'$' if !is_mysql => match tag(text) {
@@ -132,10 +132,10 @@ impl Lexer {
                 }
                 None => (TokenKind::Symbol, 1),
             },
-            b'#' if is_mysql => self.comment(OpenToken::Line, 1),
+            b'#' if is_mysql => self.open_comment(OpenToken::Line, 1),
             b'-' if next == Some(b'-') => match text.get(2) {
                 Some(after) if is_mysql && !after.is_ascii_whitespace() => (TokenKind::Symbol, 1),
-                _ => self.comment(OpenToken::Line, 2),
+                _ => self.open_comment(OpenToken::Line, 2),
             },
             b'/' if next == Some(b'*') => self.begin_comment(text),
             b'*' if self.is_conditional && next == Some(b'/') => {
@@ -160,12 +160,12 @@ impl Lexer {
         byte == b'\n' || (byte == b'\r' && self.dialect == Dialect::Postgres)
     }
 
-    fn quotes(&mut self, kind: TokenKind, end: u8, has_escapes: bool) -> (TokenKind, usize) {
+    fn open_quotes(&mut self, kind: TokenKind, end: u8, has_escapes: bool) -> (TokenKind, usize) {
         self.open = OpenToken::Quotes { kind, end, has_escapes };
         (kind, 1)
     }
 
-    fn comment(&mut self, open: OpenToken, length: usize) -> (TokenKind, usize) {
+    fn open_comment(&mut self, open: OpenToken, length: usize) -> (TokenKind, usize) {
         self.open = open;
         (TokenKind::Comment, length)
     }
@@ -179,20 +179,20 @@ impl Lexer {
                 let digits = count(&text[prefix.len()..], |byte| byte.is_ascii_digit());
                 (TokenKind::Condition, prefix.len() + digits)
             }
-            _ => self.comment(OpenToken::Comment { depth: 1 }, 2),
+            _ => self.open_comment(OpenToken::Comment { depth: 1 }, 2),
         }
     }
 
     /// The length of the rest of the open token. Zero if the last bytes may be half of its end.
-    fn resume(&mut self, text: &[u8], is_end: bool) -> (TokenKind, usize) {
+    fn resume_open_token(&mut self, text: &[u8], is_end: bool) -> (TokenKind, usize) {
         let is_nested = self.dialect == Dialect::Postgres;
         let (kind, rest) = match &mut self.open {
             OpenToken::Nothing => (TokenKind::Space, TokenRest::open(0)),
             OpenToken::Word => (TokenKind::Word, TokenRest::open(count(text, |byte| self.is_word(byte)))),
             OpenToken::Line => (TokenKind::Comment, TokenRest::open(count(text, |byte| !self.ends_line(byte)))),
-            OpenToken::Quotes { kind, end, has_escapes } => (*kind, quoted(text, *end, *has_escapes, is_end)),
+            OpenToken::Quotes { kind, end, has_escapes } => (*kind, scan_quoted(text, *end, *has_escapes, is_end)),
             OpenToken::Dollars(tag) => (TokenKind::String, dollar_quoted(text, tag, is_end)),
-            OpenToken::Comment { depth } => (TokenKind::Comment, comment(text, depth, is_nested, is_end)),
+            OpenToken::Comment { depth } => (TokenKind::Comment, scan_comment(text, depth, is_nested, is_end)),
         };
 
         if rest.is_closed {
@@ -220,7 +220,7 @@ impl TokenRest {
 }
 
 /// The rest of a quoted text, up to its closing quote.
-fn quoted(text: &[u8], end: u8, has_escapes: bool, is_end: bool) -> TokenRest {
+fn scan_quoted(text: &[u8], end: u8, has_escapes: bool, is_end: bool) -> TokenRest {
     let is_special = |byte| byte == end || (has_escapes && byte == b'\\');
     let mut at = 0;
     loop {
@@ -252,7 +252,7 @@ fn dollar_quoted(text: &[u8], tag: &[u8], is_end: bool) -> TokenRest {
 }
 
 /// The rest of a comment, which may contain other comments.
-fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> TokenRest {
+fn scan_comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> TokenRest {
     let mut at = 0;
     loop {
         at += count(&text[at..], |byte| byte != b'*' && byte != b'/');

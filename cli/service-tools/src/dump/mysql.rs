@@ -13,7 +13,7 @@ use super::{Decision, Rules};
 pub(crate) const INFO_QUERY: &str = "SELECT VERSION(); SHOW COLLATION";
 
 /// Statements about accounts, replication and the other server.
-const SKIPPED: &[&str] = &[
+const SKIPPED_STATEMENTS: &[&str] = &[
     "ALTER USER ",
     "CHANGE MASTER ",
     "CHANGE REPLICATION ",
@@ -36,15 +36,15 @@ const SKIPPED: &[&str] = &[
 ];
 /// The server's message about a string that is not valid in its character set.
 pub(crate) const BAD_STRING_ERROR: &str = "Incorrect string value";
-/// What follows the definer in a definition.
+/// The keywords that can follow the definer in a definition.
 const OBJECT_KINDS: [&str; 5] = ["EVENT", "FUNCTION", "PROCEDURE", "TRIGGER", "VIEW"];
 /// MySQL 8 refuses this mode, which has no effect on dumps.
 const OLD_MODE: &str = "NO_AUTO_CREATE_USER";
 /// Character sets in which a letter may contain the byte of `\`. Only the server recognizes that.
-const AMBIGUOUS: [&str; 5] = ["BIG5", "CP932", "GB18030", "GBK", "SJIS"];
+const AMBIGUOUS_CHARACTER_SETS: [&str; 5] = ["BIG5", "CP932", "GB18030", "GBK", "SJIS"];
 /// Endings of collations of `utf8mb4`, by what they distinguish. The first are from MySQL 8, then from new and old
 /// versions of MariaDB.
-const COLLATIONS: [(&str, [&str; 4]); 4] = [
+const COLLATION_ENDINGS: [(&str, [&str; 4]); 4] = [
     ("_bin", ["0900_bin", "nopad_bin", "bin", "bin"]),
     ("_cs", ["0900_as_cs", "uca1400_nopad_as_cs", "nopad_bin", "bin"]),
     ("_as_ci", ["0900_as_ci", "uca1400_nopad_as_ci", "unicode_520_nopad_ci", "unicode_520_ci"]),
@@ -89,7 +89,7 @@ impl Mysql {
             return None;
         }
 
-        let (_, candidates) = COLLATIONS.iter().find(|(end, _)| suffix.ends_with(end))?;
+        let (_, candidates) = COLLATION_ENDINGS.iter().find(|(end, _)| suffix.ends_with(end))?;
         let similar_suffix = candidates.iter().find(|suffix| self.has_collation(suffix))?;
         let similar = format!("{CHARACTER_SET}{similar_suffix}");
 
@@ -129,7 +129,7 @@ impl Rules for Mysql {
     const DIALECT: Dialect = Dialect::Mysql;
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        if SKIPPED.iter().any(|prefix| head.starts_with(prefix)) {
+        if SKIPPED_STATEMENTS.iter().any(|prefix| head.starts_with(prefix)) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("USE ") {
@@ -141,7 +141,7 @@ impl Rules for Mysql {
             .find_map(|prefix| head.strip_prefix(prefix))
             .unwrap_or_default()
             .trim();
-        if AMBIGUOUS.contains(&character_set) {
+        if AMBIGUOUS_CHARACTER_SETS.contains(&character_set) {
             return Err(format!(
                 "the dump is in {character_set}: make it again with `mysqldump --default-character-set=utf8mb4`"
             ));

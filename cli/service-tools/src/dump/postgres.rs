@@ -27,10 +27,10 @@ pub(crate) const BEGIN_IMPORT: &str =
 /// Defines functions that replace tables and other things.
 pub(crate) const FUNCTIONS: &str = include_str!("postgres.sql");
 /// Statements about privileges, which a backup keeps.
-const PRIVILEGES: &[&str] = &["ALTER DEFAULT PRIVILEGES ", "GRANT ", "REVOKE "];
+const PRIVILEGE_STATEMENTS: &[&str] = &["ALTER DEFAULT PRIVILEGES ", "GRANT ", "REVOKE "];
 
 /// Statements about owners and rights. Everything that is imported belongs to the application.
-const ACCOUNTS: &[&str] = &[
+const ACCOUNT_STATEMENTS: &[&str] = &[
     "ALTER DEFAULT PRIVILEGES ",
     "ALTER GROUP ",
     "ALTER ROLE ",
@@ -50,7 +50,7 @@ const ACCOUNTS: &[&str] = &[
 /// Statements about the other server, the database as a whole, or the session. Functions in indexes and constraints
 /// may need the search path that `pg_dump` empties; the dump itself does not, because all its names include the
 /// schema.
-const SKIPPED: &[&str] = &[
+const SKIPPED_STATEMENTS: &[&str] = &[
     "ALTER DATABASE ",
     "ALTER TABLESPACE ",
     "COMMENT ON DATABASE ",
@@ -66,7 +66,7 @@ const SKIPPED: &[&str] = &[
 ];
 /// Statements that may need an administrator, an account of the other server, or an empty schema. Most applications
 /// work without them.
-const OPTIONAL: &[&str] = &[
+const OPTIONAL_STATEMENTS: &[&str] = &[
     "ALTER EVENT TRIGGER ",
     "ALTER PUBLICATION ",
     "ALTER SUBSCRIPTION ",
@@ -83,13 +83,13 @@ const OPTIONAL: &[&str] = &[
     "DROP SCHEMA ",
 ];
 /// The errors of optional statements.
-const UNAVAILABLE: &str =
+const OPTIONAL_STATEMENT_ERRORS: &str =
     "feature_not_supported OR undefined_file OR duplicate_object OR dependent_objects_still_exist";
 /// The errors of a privilege whose object was optional, or belongs to another role.
 const NOT_GRANTABLE: &str =
     "undefined_table OR undefined_column OR undefined_function OR invalid_schema_name OR invalid_grant_operation";
 /// Statements that create objects, and the function that makes room for each.
-const REPLACING: &[(&str, &str)] = &[
+const REPLACING_STATEMENTS: &[(&str, &str)] = &[
     ("CREATE AGGREGATE ", "pm_replace_function"),
     ("CREATE DOMAIN ", "pm_replace"),
     ("CREATE FOREIGN TABLE ", "pm_replace"),
@@ -103,17 +103,17 @@ const REPLACING: &[(&str, &str)] = &[
     ("CREATE VIEW ", "pm_replace"),
 ];
 /// Commands of `psql` that change nothing in a database.
-const COMMANDS: &[&str] = &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
+const HARMLESS_PSQL_COMMANDS: &[&str] = &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
 
 /// Quotes a statement.
-const TAG: &[u8] = b"$pm$";
+const DOLLAR_QUOTE_TAG: &[u8] = b"$pm$";
 
 pub(crate) struct Postgres {
     settings: HashSet<String>,
     /// Tables of extensions, such as `spatial_ref_sys` of PostGIS.
     read_only: HashSet<String>,
     /// The number of statements about accounts that were left out.
-    accounts: usize,
+    skipped_account_statements: usize,
     extensions: Extensions,
     purpose: LoadPurpose,
     /// None unless the dump is a backup.
@@ -130,7 +130,7 @@ impl Postgres {
         Self {
             settings: facts_of("setting "),
             read_only: facts_of("table "),
-            accounts: 0,
+            skipped_account_statements: 0,
             extensions: Extensions::new(info),
             purpose,
             owner: None,
@@ -156,7 +156,7 @@ impl Postgres {
         if statement.end == StatementEnd::Later {
             return text;
         }
-        catching(text, errors)
+        wrap_in_error_handler(text, errors)
     }
 
     fn is_read_only(&self, table: &[u8]) -> bool {
@@ -171,9 +171,9 @@ impl Rules for Postgres {
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         let is_one_of = |list: &[&str]| list.iter().any(|prefix| head.starts_with(prefix));
 
-        if is_one_of(OPTIONAL) {
+        if is_one_of(OPTIONAL_STATEMENTS) {
             self.extensions.observe(head);
-            return Ok(Decision::Replace(self.best_effort(statement, UNAVAILABLE)));
+            return Ok(Decision::Replace(self.best_effort(statement, OPTIONAL_STATEMENT_ERRORS)));
         }
 
         if let Some(owner) = FormerOwner::read(statement) {
@@ -182,7 +182,7 @@ impl Rules for Postgres {
         }
 
         let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
-        let is_deferrable = (is_setting || is_one_of(PRIVILEGES)) && statement.end != StatementEnd::Later;
+        let is_deferrable = (is_setting || is_one_of(PRIVILEGE_STATEMENTS)) && statement.end != StatementEnd::Later;
         if self.owner.is_some() && is_deferrable {
             if self.purpose != LoadPurpose::Import {
                 self.deferred.extend(self.best_effort(statement, NOT_GRANTABLE));
@@ -193,9 +193,9 @@ impl Rules for Postgres {
             return Ok(Decision::Replace(refresh(statement)));
         }
 
-        let is_about_accounts = is_one_of(ACCOUNTS) || (head.starts_with("ALTER ") && changes_owner(statement));
+        let is_about_accounts = is_one_of(ACCOUNT_STATEMENTS) || (head.starts_with("ALTER ") && changes_owner(statement));
         if is_about_accounts {
-            self.accounts += 1;
+            self.skipped_account_statements += 1;
             return Ok(Decision::LeaveOut);
         }
 
@@ -203,7 +203,7 @@ impl Rules for Postgres {
             return Err("an import is one transaction, of which no part can be undone".to_owned());
         }
         let is_transaction = is_one_of(&BEGIN) || is_one_of(&["COMMIT ", "END "]);
-        if is_transaction || is_one_of(SKIPPED) || !self.has_setting(head) {
+        if is_transaction || is_one_of(SKIPPED_STATEMENTS) || !self.has_setting(head) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("COPY ") && self.is_read_only(&statement.name(1)) {
@@ -214,7 +214,7 @@ impl Rules for Postgres {
             return Ok(Decision::Replace(statement.insert(1, " IF NOT EXISTS")));
         }
 
-        let replacing = REPLACING.iter().find(|(prefix, _)| head.starts_with(prefix));
+        let replacing = REPLACING_STATEMENTS.iter().find(|(prefix, _)| head.starts_with(prefix));
         Ok(match replacing {
             Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => Decision::Keep,
             Some((prefix, function)) => replace(statement, prefix, function),
@@ -223,7 +223,7 @@ impl Rules for Postgres {
     }
 
     fn decide_command(&self, line: &str) -> Result<Decision, String> {
-        if COMMANDS.iter().any(|command| line.starts_with(command)) {
+        if HARMLESS_PSQL_COMMANDS.iter().any(|command| line.starts_with(command)) {
             return Ok(Decision::LeaveOut);
         }
 
@@ -271,7 +271,7 @@ impl Rules for Postgres {
 
     fn notices(&self) -> Vec<String> {
         let mut notices = self.extensions.advice.clone();
-        let accounts = match self.accounts {
+        let accounts = match self.skipped_account_statements {
             0 => return notices,
             1 => "1 statement".to_owned(),
             several => format!("{several} statements"),
@@ -294,12 +294,12 @@ fn refresh(statement: &Statement<'_>) -> Vec<u8> {
           lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
     let attempts = [b"BEGIN SET LOCAL row_security = off; ", statement.text, handler, statement.text, b" END"];
     // A policy may need a setting of the application's sessions.
-    catching(attempts.concat(), "data_exception OR raise_exception OR object_not_in_prerequisite_state")
+    wrap_in_error_handler(attempts.concat(), "data_exception OR raise_exception OR object_not_in_prerequisite_state")
 }
 
 /// Wraps statements, so that a missing privilege, a missing object and these other errors only cause a warning.
-fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
-    if statements.windows(TAG.len()).any(|text| text == TAG) {
+fn wrap_in_error_handler(statements: Vec<u8>, errors: &str) -> Vec<u8> {
+    if statements.windows(DOLLAR_QUOTE_TAG.len()).any(|text| text == DOLLAR_QUOTE_TAG) {
         return statements;
     }
 
@@ -308,7 +308,7 @@ fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
         "; EXCEPTION WHEN insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: \
          %', SQLERRM; END "
     );
-    [b"DO ", TAG, b" BEGIN ", text, handler.as_bytes(), TAG, b";"].concat()
+    [b"DO ", DOLLAR_QUOTE_TAG, b" BEGIN ", text, handler.as_bytes(), DOLLAR_QUOTE_TAG, b";"].concat()
 }
 
 /// Makes room for the object that the statement creates.

@@ -92,7 +92,7 @@ pub(super) struct Script<R> {
     /// The line in which the piece begins.
     line: u64,
     /// The number of line breaks in the piece.
-    lines: usize,
+    line_break_count: usize,
     /// The line in which the last statement begins.
     statement_line: u64,
 }
@@ -108,24 +108,24 @@ impl<R: Read> Script<R> {
             state: ScriptState::Between,
             shape: StatementShape::default(),
             line: 1,
-            lines: 0,
+            line_break_count: 0,
             statement_line: 1,
         }
     }
 
     /// Returns the next piece; `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Fragment<'_>>, ScriptError> {
-        self.line += self.lines as u64;
+        self.line += self.line_break_count as u64;
         self.fragment.start = self.fragment.end;
 
         let kind = loop {
-            if let Some(kind) = self.step()? {
+            if let Some(kind) = self.consume_token()? {
                 break kind;
             }
         };
 
         let text = &self.buffer[self.fragment.clone()];
-        self.lines = count_lines(text);
+        self.line_break_count = count_lines(text);
         Ok(Some(match kind {
             FragmentKind::Nothing => return Ok(None),
             FragmentKind::Space => Fragment::Space(text),
@@ -139,7 +139,7 @@ impl<R: Read> Script<R> {
     }
 
     /// Adds a token to the piece. Returns the kind of the piece if it is complete.
-    fn step(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
+    fn consume_token(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
         if let ScriptState::Rows { is_line_start } = self.state {
             return self.add_row(is_line_start);
         }
@@ -291,10 +291,10 @@ pub(super) fn count_lines(text: &[u8]) -> usize {
 #[derive(Default)]
 struct StatementShape {
     verb: Verb,
-    parentheses: usize,
-    blocks: usize,
+    parenthesis_depth: usize,
+    block_depth: usize,
     is_after_from: bool,
-    /// Its rows follow in the script.
+    /// True if the statement's rows follow in the script.
     has_rows: bool,
 }
 
@@ -310,14 +310,14 @@ enum Verb {
 
 impl StatementShape {
     fn is_closed(&self) -> bool {
-        self.parentheses == 0 && self.blocks == 0
+        self.parenthesis_depth == 0 && self.block_depth == 0
     }
 
     fn observe(&mut self, kind: TokenKind, text: &[u8]) {
         match (kind, text) {
-            (TokenKind::Symbol, b"(") => self.parentheses += 1,
-            (TokenKind::Symbol, b")") => self.parentheses = self.parentheses.saturating_sub(1),
-            (TokenKind::Word, _) if self.parentheses == 0 => self.observe_word(text),
+            (TokenKind::Symbol, b"(") => self.parenthesis_depth += 1,
+            (TokenKind::Symbol, b")") => self.parenthesis_depth = self.parenthesis_depth.saturating_sub(1),
+            (TokenKind::Word, _) if self.parenthesis_depth == 0 => self.observe_word(text),
             _ => {}
         }
     }
@@ -335,10 +335,10 @@ impl StatementShape {
                 self.is_after_from = is("FROM");
             }
             // A `CASE` has an `END` too.
-            Verb::CreateFunction if is("BEGIN") || (self.blocks > 0 && is("CASE")) => {
-                self.blocks += 1;
+            Verb::CreateFunction if is("BEGIN") || (self.block_depth > 0 && is("CASE")) => {
+                self.block_depth += 1;
             }
-            Verb::CreateFunction if is("END") => self.blocks = self.blocks.saturating_sub(1),
+            Verb::CreateFunction if is("END") => self.block_depth = self.block_depth.saturating_sub(1),
             Verb::CreateFunction | Verb::Other => {}
         }
     }

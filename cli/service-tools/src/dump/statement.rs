@@ -11,7 +11,7 @@ pub(super) const HEAD_TOKENS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Statement<'a> {
-    /// The text with its delimiter; only the beginning, if it is long.
+    /// The statement's text, including the delimiter. Holds only the beginning of a long statement.
     pub(super) text: &'a [u8],
     pub(super) end: StatementEnd,
     /// The line in which it begins.

@@ -6,7 +6,7 @@ use std::io::{self, Cursor, Read};
 const CHUNK_BYTES: u64 = 64 * 1024;
 const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// How SQL may begin if lines end with `\r` only.
-const COMMENTS: [&[u8]; 3] = [b"--", b"/*", b"#"];
+const COMMENT_PREFIXES: [&[u8]; 3] = [b"--", b"/*", b"#"];
 
 /// Returns a decoder for a file with this beginning.
 pub(super) fn decode(head: &[u8], mut file: Box<dyn Read + Send>) -> io::Result<Box<dyn Read + Send>> {
@@ -28,7 +28,7 @@ pub(super) fn decode(head: &[u8], mut file: Box<dyn Read + Send>) -> io::Result<
         text = rest;
     }
 
-    let begins_with_comment = COMMENTS.iter().any(|marker| text.starts_with(marker));
+    let begins_with_comment = COMMENT_PREFIXES.iter().any(|marker| text.starts_with(marker));
     if begins_with_comment && text.contains(&b'\r') && !text.contains(&b'\n') {
         return Ok(Box::new(CarriageReturns(file)));
     }

@@ -120,10 +120,10 @@ fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(
     let plan = first_plan(settings)?;
 
     let cluster: String = random_text().map_err(explain)?.chars().take(CLUSTER_ID_CHARACTERS).collect();
-    let authority = Authority::create(&cluster, now()).map_err(failed)?;
+    let authority = Authority::create(&cluster, now()).map_err(authority_error)?;
     let token = JoinToken {
         endpoints: vec![plan.advertise().to_string()],
-        fingerprint: authority.fingerprint().map_err(failed)?,
+        fingerprint: authority.fingerprint().map_err(authority_error)?,
         secret: random_text().map_err(explain)?,
     };
     let initial = initial_settings(arguments, hostname, &token)?;
@@ -134,7 +134,7 @@ fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(
         node: FIRST_NODE,
         roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
     };
-    let identity = authority.issue(&subject, now(), arguments.certificate_ttl.0).map_err(failed)?;
+    let identity = authority.issue(&subject, now(), arguments.certificate_ttl.0).map_err(authority_error)?;
 
     let mut record = directory.record().map_err(explain)?;
     record.node = Some(FIRST_NODE);
@@ -218,7 +218,7 @@ fn describe(created: &InitOutput, directory: &NodeDirectory, no_login: bool) -> 
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used with map_err")]
-fn failed(error: AuthorityError) -> CommandError {
+fn authority_error(error: AuthorityError) -> CommandError {
     CommandError::failed(ACTION, host::error_chain(&error))
 }
 

@@ -58,9 +58,9 @@ struct RecoverOutput {
 /// A lost pacemaker.
 #[derive(Serialize)]
 struct LostPacemaker {
-    /// Its number.
+    /// The pacemaker's node number.
     node: u64,
-    /// Its last address.
+    /// The pacemaker's last known address.
     address: String,
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
         .node
         .ok_or_else(|| CommandError::new(code::NOT_JOINED, ACTION, "this machine has not joined a cluster"))?;
 
-    let survivor = Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| failed(&error))?;
+    let survivor = Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| recovery_error(&error))?;
     let last_entry = survivor.last_entry();
     let recovered = RecoverOutput {
         node: node.0,
@@ -101,7 +101,7 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
         confirm::ask(&warning, "alone", ACTION, &yes_command)?;
     }
 
-    survivor.continue_alone(now()).await.map_err(|error| failed(&error))?;
+    survivor.continue_alone(now()).await.map_err(|error| recovery_error(&error))?;
     output.result(&recovered, |recovered| {
         format!(
             "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, \
@@ -146,6 +146,6 @@ fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
     format!("{state_summary} These pacemakers {removal_text}: {lost}.")
 }
 
-fn failed(error: &dyn std::error::Error) -> CommandError {
+fn recovery_error(error: &dyn std::error::Error) -> CommandError {
     CommandError::failed(ACTION, host::error_chain(error))
 }

@@ -6,13 +6,13 @@ use client::connection::Connection;
 use common::assignment::{Files, Isolation};
 
 /// The longest wait for the heart's first report.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two requests for that report.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Prints one sentence about what is missing. `pm node show` has the details.
 pub(super) async fn warn_without_sandboxes(connection: &Connection) {
-    if let Ok(Some(isolation)) = tokio::time::timeout(TIMEOUT, poll_isolation(connection)).await
+    if let Ok(Some(isolation)) = tokio::time::timeout(FIRST_REPORT_TIMEOUT, poll_isolation(connection)).await
         && isolation.files == Files::Shared
         && let Some(missing) = isolation.lacks.last()
     {

@@ -9,7 +9,7 @@ use common::api::certificates::{AuthorityRequest, LIST, NewAuthority, SET_AUTHOR
 use pacemaker_client::Client;
 
 /// The name of the file with the root certificate.
-pub(super) const FILE: &str = "root.pem";
+pub(super) const ROOT_CERTIFICATE_FILE: &str = "root.pem";
 
 /// Makes the cluster sign certificates, unless another authority is configured, and writes the root certificate.
 pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult {
@@ -27,6 +27,6 @@ pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult
     let Some(root) = certificates.authority.and_then(|authority| authority.certificate) else {
         return Ok(());
     };
-    let path = data.join(FILE);
+    let path = data.join(ROOT_CERTIFICATE_FILE);
     std::fs::write(&path, root).map_err(|error| CommandError::file(format!("write {}", path.display()), &error))
 }

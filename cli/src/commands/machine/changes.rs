@@ -1,4 +1,4 @@
-//! The record of what a server had before `pm up`, from which `pm cluster uninstall` knows what is ours.
+//! Records a server's state before `pm up`, so that `pm cluster uninstall` knows what `pm` has added.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,15 +7,15 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 /// The file with the record. It stays with the settings for as long as the data does.
-pub(super) const RECORD: &str = "/etc/paasmaker/changes.json";
+pub(super) const RECORD_FILE: &str = "/etc/paasmaker/changes.json";
 /// The program of `pm up`.
-pub(super) const PROGRAM: &str = "/usr/local/bin/pm";
+pub(super) const PROGRAM_PATH: &str = "/usr/local/bin/pm";
 /// The directory of the agent's settings.
-pub(super) const SETTINGS: &str = "/etc/paasmaker";
+pub(super) const SETTINGS_DIRECTORY: &str = "/etc/paasmaker";
 /// The link that keeps Debian's own Redis from starting.
 pub(super) const REDIS_MASK: &str = "/etc/systemd/system/redis-server.service";
 /// The switches for forwarding, and the folders of the settings that change with them: for IPv4, and for IPv6.
-pub(super) const FORWARDING: [(&str, &str); 2] = [
+pub(super) const FORWARDING_SWITCHES: [(&str, &str); 2] = [
     ("/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv4/"),
     ("/proc/sys/net/ipv6/conf/all/forwarding", "/proc/sys/net/ipv6/"),
 ];
@@ -23,7 +23,7 @@ pub(super) const FORWARDING: [(&str, &str); 2] = [
 /// The changes to a server.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Changes {
-    /// The paths that did not exist, among those that `pm` may create without a mark of its own.
+    /// The paths that did not exist before `pm up`, and that `pm` may create without marking them as its own.
     pub(super) absent: BTreeSet<PathBuf>,
     /// The settings of the kernel that the heart may change, with their values.
     pub(super) kernel: BTreeMap<PathBuf, String>,
@@ -34,20 +34,20 @@ pub(super) struct Changes {
 impl Changes {
     /// The record; none on a server from an older `pm up`, or one that was set up by hand.
     pub(super) fn read() -> io::Result<Option<Self>> {
-        match fs::read(RECORD) {
+        match fs::read(RECORD_FILE) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => Ok(Some(serde_json::from_slice(&text?)?)),
         }
     }
 
-    /// Begins the record, unless the server has one, or has a service already.
+    /// Creates the record, unless the server already has a record or a service.
     pub(super) fn begin(has_service: bool) -> io::Result<()> {
-        if has_service || Path::new(RECORD).exists() {
+        if has_service || Path::new(RECORD_FILE).exists() {
             return Ok(());
         }
 
         let interfaces = fs::read_dir("/proc/sys/net/ipv6/conf").into_iter().flatten().flatten();
-        let settings = FORWARDING
+        let settings = FORWARDING_SWITCHES
             .iter()
             .map(|(switch, _)| PathBuf::from(switch))
             // The kernel changes this setting together with `ip_forward`.
@@ -55,7 +55,7 @@ impl Changes {
             .chain(interfaces.map(|interface| interface.path().join("accept_ra")));
 
         let changes = Self {
-            absent: [PROGRAM, SETTINGS, REDIS_MASK]
+            absent: [PROGRAM_PATH, SETTINGS_DIRECTORY, REDIS_MASK]
                 .map(PathBuf::from)
                 .into_iter()
                 .filter(|path| path.symlink_metadata().is_err())
@@ -66,7 +66,7 @@ impl Changes {
         changes.save()
     }
 
-    /// Adds packages to the record, if there is one.
+    /// Adds packages to the record, if the record exists.
     pub(super) fn add_packages(packages: Vec<String>) -> io::Result<()> {
         let Some(mut changes) = Self::read()? else { return Ok(()) };
         changes.packages.extend(packages);
@@ -74,6 +74,6 @@ impl Changes {
     }
 
     fn save(&self) -> io::Result<()> {
-        host::write_private(Path::new(RECORD), &serde_json::to_vec_pretty(self)?)
+        host::write_private(Path::new(RECORD_FILE), &serde_json::to_vec_pretty(self)?)
     }
 }

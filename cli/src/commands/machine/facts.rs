@@ -13,7 +13,7 @@ use crate::configuration::{self, flags::ConfigurationArguments};
 use crate::error::explain;
 
 /// The file in the data directory that marks a restore as under way.
-pub(super) const RESTORING: &str = "restoring";
+pub(super) const RESTORE_MARKER_FILE: &str = "restoring";
 
 pub(super) fn inspect() -> CommandResult<MachineFacts> {
     service::check_systemd()?;
@@ -23,21 +23,21 @@ pub(super) fn inspect() -> CommandResult<MachineFacts> {
         Some((node, plan)) => (Some(node), plan),
         None => {
             check_kernel()?;
-            (None, NodePlan::new(configured()?, &[]).map_err(explain)?)
+            (None, NodePlan::new(read_configured_settings()?, &[]).map_err(explain)?)
         }
     };
 
     Ok(MachineFacts {
         address: plan.advertise().host.clone(),
         node,
-        program: service::installed(),
+        program: service::installed_program(),
         firewall: Firewall::find(),
         outgoing: agent::outgoing_addresses(),
     })
 }
 
 /// This machine's node, once it has joined a cluster.
-pub(super) fn node() -> CommandResult<Option<NodeFacts>> {
+pub(super) fn read_node_facts() -> CommandResult<Option<NodeFacts>> {
     Ok(stored_node()?.map(|(node, _)| node))
 }
 
@@ -46,12 +46,12 @@ fn stored_node() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
         return Ok(None);
     };
 
-    let mut settings = configured()?.or(record.given);
+    let mut settings = read_configured_settings()?.or(record.given);
     settings.advertise = settings.advertise.or(record.found);
     settings.roles.get_or_insert_with(|| identity.roles.iter().copied().collect());
     let plan = NodePlan::new(settings, &[]).map_err(explain)?;
 
-    let restoring = std::fs::read_to_string(data_directory()?.join(RESTORING));
+    let restoring = std::fs::read_to_string(data_directory()?.join(RESTORE_MARKER_FILE));
     let node = NodeFacts {
         restoring: restoring.ok().and_then(|backup_time| backup_time.parse().ok()).map(Timestamp),
         id: identity.node,
@@ -68,18 +68,18 @@ fn stored_node() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
 }
 
 /// The settings in `paasmaker.yml`.
-pub(super) fn configured() -> CommandResult<NodeSettings> {
+pub(super) fn read_configured_settings() -> CommandResult<NodeSettings> {
     configuration::settings(&ConfigurationArguments { config: None }, NodeSettings::default())
 }
 
 pub(super) fn data_directory() -> CommandResult<PathBuf> {
-    Ok(configuration::data_directory(&configured()?))
+    Ok(configuration::data_directory(&read_configured_settings()?))
 }
 
 /// Refuses a machine on which applications would run as root, unless its administrator has set `isolation`.
 fn check_kernel() -> CommandResult {
     match heart::machine::kernel::too_old() {
-        Some(reason) if configured()?.isolation.is_none() => {
+        Some(reason) if read_configured_settings()?.isolation.is_none() => {
             let reason = format!("{reason}. Applications would run as root, and could read the keys of the cluster");
             Err(CommandError::failed("isolate applications", reason)
                 .next("use a newer system, or accept this with `isolation: none` in /etc/paasmaker/paasmaker.yml"))

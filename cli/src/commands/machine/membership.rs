@@ -43,7 +43,7 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
     let data = facts::data_directory()?;
     let directory = NodeDirectory::lock(&data).map_err(explain)?;
 
-    host::write_private(&data.join(facts::RESTORING), backup_time.0.to_string().as_bytes())
+    host::write_private(&data.join(facts::RESTORE_MARKER_FILE), backup_time.0.to_string().as_bytes())
         .map_err(|error| CommandError::file("begin the restore", &error))?;
 
     Box::pin(agent::restore(
@@ -57,7 +57,7 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
 }
 
 pub(super) fn end_restore() -> CommandResult {
-    host::remove_if_present(&facts::data_directory()?.join(facts::RESTORING))
+    host::remove_if_present(&facts::data_directory()?.join(facts::RESTORE_MARKER_FILE))
         .map_err(|error| CommandError::file("end the restore", &error))
 }
 
@@ -92,11 +92,11 @@ struct PreparedSettings {
 /// Checks that the machine is free, and chooses its ports.
 fn prepare() -> CommandResult<PreparedSettings> {
     let refuse = |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
-    if let Some(node) = facts::node()? {
+    if let Some(node) = facts::read_node_facts()? {
         return Err(refuse(format!("it already is node {}", node.id)));
     }
 
-    let configured = facts::configured()?;
+    let configured = facts::read_configured_settings()?;
     let api = NodePlan::new(configured.clone(), &[]).map_err(explain)?.listen;
     if let Err(error) = host::port::listen_on(api) {
         let next = "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";

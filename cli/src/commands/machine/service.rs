@@ -13,17 +13,17 @@ use client::error::{CommandError, CommandResult};
 use client::terminal::progress::write_stderr;
 use tokio::time::Instant;
 
-pub(super) const UNIT: &str = "/etc/systemd/system/paasmaker.service";
+pub(super) const UNIT_FILE: &str = "/etc/systemd/system/paasmaker.service";
 pub(super) const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
 const UNIT_MARKER: &str =
     "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
-const NEEDRESTART: &str = "/etc/needrestart/conf.d/paasmaker.conf";
+const NEEDRESTART_RULE_FILE: &str = "/etc/needrestart/conf.d/paasmaker.conf";
 const NEEDRESTART_RULE: &[u8] = include_bytes!("../../../../packaging/needrestart.conf");
-const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
-const ENVIRONMENT: &str = "/etc/paasmaker/environment";
+const CONFIGURATION_FILE: &str = "/etc/paasmaker/paasmaker.yml";
+const ENVIRONMENT_FILE: &str = "/etc/paasmaker/environment";
 /// The settings on which the steps depend, as variables without `PM_`.
-const SETTINGS: [&str; 6] = ["DATA_DIR", "CONFIG", "ADVERTISE", "LISTEN", "ROUTER_PORT", "ROUTER_HTTPS_PORT"];
+const SETTING_VARIABLES: [&str; 6] = ["DATA_DIR", "CONFIG", "ADVERTISE", "LISTEN", "ROUTER_PORT", "ROUTER_HTTPS_PORT"];
 /// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
 const START_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time between two checks during that wait.
@@ -41,12 +41,12 @@ pub(super) fn check_systemd() -> CommandResult {
 pub(super) fn check_settings() -> CommandResult {
     let unit = systemctl(&["show", "--property=ExecStart,Environment"])?;
     // The file is optional.
-    let file = fs::read_to_string(ENVIRONMENT).unwrap_or_default();
+    let file = fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default();
     match hidden_setting(&format!("{unit}\n{file}")) {
         Some(key) => {
-            let reason = format!("its unit or {ENVIRONMENT} sets `{key}`");
+            let reason = format!("its unit or {ENVIRONMENT_FILE} sets `{key}`");
             let error = CommandError::failed("read the settings of the service", reason);
-            Err(error.next(format!("move that setting to {CONFIGURATION}")))
+            Err(error.next(format!("move that setting to {CONFIGURATION_FILE}")))
         }
         None => Ok(()),
     }
@@ -56,14 +56,14 @@ pub(super) fn check_settings() -> CommandResult {
 fn hidden_setting(text: &str) -> Option<String> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
     let words: Vec<&str> = lines.flat_map(|line| line.split([' ', '\t', '=', '"'])).collect();
-    SETTINGS.iter().find_map(|name| {
+    SETTING_VARIABLES.iter().find_map(|name| {
         let key = name.to_ascii_lowercase();
         let forms = [format!("PM_{name}"), format!("--{}", key.replace('_', "-"))];
         forms.iter().any(|form| words.contains(&form.as_str())).then_some(key)
     })
 }
 
-pub(super) fn installed() -> InstalledProgram {
+pub(super) fn installed_program() -> InstalledProgram {
     let running = running_program();
     let version_output = running
         .as_ref()
@@ -101,14 +101,14 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     let current_exe = std::env::current_exe().map_err(failed)?;
     let target = program_path();
 
-    if !Path::new(CONFIGURATION).exists() && !Path::new(CONFIGURATION).with_extension("yaml").exists() {
+    if !Path::new(CONFIGURATION_FILE).exists() && !Path::new(CONFIGURATION_FILE).with_extension("yaml").exists() {
         let sample = include_bytes!("../../../../packaging/paasmaker.yml");
-        host::write_private(Path::new(CONFIGURATION), sample).map_err(failed)?;
+        host::write_private(Path::new(CONFIGURATION_FILE), sample).map_err(failed)?;
     }
     if !has_unit() {
         write_unit()?;
     }
-    exempt_from_needrestart(Path::new(NEEDRESTART))?;
+    exempt_from_needrestart(Path::new(NEEDRESTART_RULE_FILE))?;
 
     if is_node && target.exists() {
         return Ok(current_exe);
@@ -118,12 +118,12 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
 }
 
 pub(super) fn has_unit() -> bool {
-    Path::new(UNIT).exists() || Path::new(PACKAGE_UNIT).exists()
+    Path::new(UNIT_FILE).exists() || Path::new(PACKAGE_UNIT).exists()
 }
 
 /// True if `pm up` has written the unit.
 pub(super) fn has_own_unit() -> bool {
-    fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARKER))
+    fs::read_to_string(UNIT_FILE).is_ok_and(|text| text.starts_with(UNIT_MARKER))
 }
 
 /// Writes the rule even without needrestart, which may be installed later. An existing file stays as it is.
@@ -135,7 +135,7 @@ fn exempt_from_needrestart(file: &Path) -> CommandResult {
         .map_err(|error| CommandError::file(format!("write {}", file.display()), &error))
 }
 
-/// Removes the rule unless it was edited, and its two directories if they are empty then.
+/// Removes the needrestart rule unless it was edited. Also removes the two parent directories if they become empty.
 fn remove_needrestart_rule(file: &Path) -> io::Result<()> {
     if fs::read(file).is_ok_and(|rule| rule == NEEDRESTART_RULE) {
         fs::remove_file(file)?;
@@ -150,19 +150,19 @@ fn remove_needrestart_rule(file: &Path) -> io::Result<()> {
 /// Removes the unit and its rule for needrestart, if `pm up` has written them.
 pub(super) fn remove_unit() -> CommandResult {
     if !Path::new(PACKAGE_UNIT).exists() {
-        remove_needrestart_rule(Path::new(NEEDRESTART))
-            .map_err(|error| CommandError::file(format!("remove {NEEDRESTART}"), &error))?;
+        remove_needrestart_rule(Path::new(NEEDRESTART_RULE_FILE))
+            .map_err(|error| CommandError::file(format!("remove {NEEDRESTART_RULE_FILE}"), &error))?;
     }
     if has_own_unit() {
-        fs::remove_file(UNIT).map_err(|error| CommandError::file(format!("remove {UNIT}"), &error))?;
+        fs::remove_file(UNIT_FILE).map_err(|error| CommandError::file(format!("remove {UNIT_FILE}"), &error))?;
     }
     run(Command::new("systemctl").arg("daemon-reload")).map(drop)
 }
 
 fn write_unit() -> CommandResult {
     let text = [UNIT_MARKER, include_str!("../../../../packaging/paasmaker.service")].concat();
-    replace(Path::new(UNIT), text.as_bytes(), 0o644)
-        .map_err(|error| CommandError::file(format!("write {UNIT}"), &error))?;
+    replace(Path::new(UNIT_FILE), text.as_bytes(), 0o644)
+        .map_err(|error| CommandError::file(format!("write {UNIT_FILE}"), &error))?;
     run(Command::new("systemctl").arg("daemon-reload")).map(drop)
 }
 
@@ -201,7 +201,7 @@ pub(super) async fn start(data: &Path) -> CommandResult {
 
 /// Installs this program, and restarts the agent while its router's `ports` stay open.
 pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
-    exempt_from_needrestart(Path::new(NEEDRESTART))?;
+    exempt_from_needrestart(Path::new(NEEDRESTART_RULE_FILE))?;
     if let Some(running) = running_program()
         && !is_this_program(&running)
     {

@@ -8,13 +8,13 @@ use client::commands::machine::DataChoice;
 use client::error::{CommandError, CommandResult};
 use host::remove_if_present;
 
-use super::changes::{Changes, FORWARDING, PROGRAM, RECORD, REDIS_MASK, SETTINGS};
+use super::changes::{Changes, FORWARDING_SWITCHES, PROGRAM_PATH, RECORD_FILE, REDIS_MASK, SETTINGS_DIRECTORY};
 use super::{facts, service};
 use crate::error::explain;
 
 const POSTGRES_SETTING: &str = "/etc/postgresql-common/createcluster.d/paasmaker.conf";
 /// The directory with uploaded and earlier programs.
-const LIBRARY: &str = "/usr/local/lib/paasmaker";
+const PROGRAMS_DIRECTORY: &str = "/usr/local/lib/paasmaker";
 /// The beginnings of the names that a node uses in its data directory. Anything else there is not ours.
 const NODE_ENTRIES: [&str; 16] = [
     "heart",
@@ -69,14 +69,14 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
         delete_data(&data).map_err(failed)?;
     }
     service::remove_unit()?;
-    let is_own_program = is_ours(PROGRAM) || (changes.is_none() && is_own_unit);
+    let is_own_program = is_ours(PROGRAM_PATH) || (changes.is_none() && is_own_unit);
     if is_own_program {
-        remove_if_present(Path::new(PROGRAM)).map_err(failed)?;
+        remove_if_present(Path::new(PROGRAM_PATH)).map_err(failed)?;
     }
     if choice == DataChoice::Delete {
-        remove_if_present(Path::new(if is_ours(SETTINGS) { SETTINGS } else { RECORD })).map_err(failed)?;
+        remove_if_present(Path::new(if is_ours(SETTINGS_DIRECTORY) { SETTINGS_DIRECTORY } else { RECORD_FILE })).map_err(failed)?;
     }
-    remove_if_present(Path::new(LIBRARY)).map_err(failed)?;
+    remove_if_present(Path::new(PROGRAMS_DIRECTORY)).map_err(failed)?;
 
     left.extend(remaining_files(&data, choice));
     match changes {
@@ -97,7 +97,7 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
         .any(|device| device.path().join("bridge").exists());
 
     let mut left = Vec::new();
-    for ((switch, folder), is_ours) in FORWARDING.into_iter().zip(heart::has_enabled_forwarding(heart)) {
+    for ((switch, folder), is_ours) in FORWARDING_SWITCHES.into_iter().zip(heart::has_enabled_forwarding(heart)) {
         if !is_on(switch) {
             continue;
         }
@@ -184,9 +184,9 @@ fn remaining_files(data: &Path, choice: DataChoice) -> Vec<String> {
         left.push(format!("{}, {data_text}", data.display()));
     }
     for (path, text) in [
-        (SETTINGS, "with the settings"),
-        (PROGRAM, "which `pm up` has not installed"),
-        (service::UNIT, "which `pm up` has not written; it is disabled"),
+        (SETTINGS_DIRECTORY, "with the settings"),
+        (PROGRAM_PATH, "which `pm up` has not installed"),
+        (service::UNIT_FILE, "which `pm up` has not written; it is disabled"),
         (service::PACKAGE_UNIT, "which is disabled: `apt remove paasmaker` removes it"),
     ] {
         if Path::new(path).exists() {

@@ -19,7 +19,7 @@ static LINE_CONTINUATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\\\n\s
 
 /// A text that a user can see.
 pub(super) struct Message {
-    /// Its file, or the verb whose help has it.
+    /// The file that contains the message, or the verb whose help contains it.
     pub(super) place: String,
     pub(super) text: String,
 }

@@ -60,7 +60,7 @@ pub(super) async fn run(connection: &Connection, arguments: &DnsArguments) -> Co
 
     let action = format!("set the DNS provider of `{zone}`");
     let key = idempotency_key()?;
-    let result = match provider(arguments, &action)? {
+    let result = match provider_from_arguments(arguments, &action)? {
         Some(provider) => {
             let request = DnsZoneRequest {
                 secret: Secrets::new(&action).ask(&format!("Token or key for {}", provider.name()))?,
@@ -82,7 +82,7 @@ pub(super) async fn run(connection: &Connection, arguments: &DnsArguments) -> Co
     output.result(&json!({ "zone": zone }), |_| text)
 }
 
-fn provider(arguments: &DnsArguments, action: &str) -> CommandResult<Option<DnsProvider>> {
+fn provider_from_arguments(arguments: &DnsArguments, action: &str) -> CommandResult<Option<DnsProvider>> {
     let required = |value: &Option<String>, flag: &str| {
         let missing = || CommandError::usage(action, format!("this provider needs {flag}"));
         value.clone().ok_or_else(missing)

@@ -45,7 +45,7 @@ pub(crate) struct BackupArguments {
     #[arg(long, group = "what")]
     bucket: bool,
     /// Make backups in the bucket at this interval, beginning now; or `off`.
-    #[arg(long, group = "what", value_name = "TIME", value_parser = interval)]
+    #[arg(long, group = "what", value_name = "TIME", value_parser = parse_interval)]
     every: Option<Span>,
     /// List the backups in the bucket.
     #[arg(long, group = "what")]
@@ -73,7 +73,7 @@ pub(crate) struct BackupArguments {
 
 const ACTION: &str = "back up the cluster";
 /// The interval that means no schedule.
-const OFF: Span = Span(0);
+const NO_SCHEDULE: Span = Span(0);
 /// The time between two requests for the state of a backup in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -84,9 +84,9 @@ impl BackupArguments {
     }
 }
 
-fn interval(text: &str) -> Result<Span, String> {
+fn parse_interval(text: &str) -> Result<Span, String> {
     match text {
-        "off" | "0" => Ok(OFF),
+        "off" | "0" => Ok(NO_SCHEDULE),
         text => text.parse().map(|Time(span)| span),
     }
 }
@@ -110,7 +110,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         None if let Some(is_accepted) = arguments.accept_risk => {
             connection.change(&ACCEPT_RISK, (), &RiskRequest { is_accepted }, ACCEPT_RISK.action).await?;
         }
-        None if arguments.every == Some(OFF) => {
+        None if arguments.every == Some(NO_SCHEDULE) => {
             connection.change(&END_SCHEDULE, (), &(), END_SCHEDULE.action).await?;
         }
         None => back_up_to_bucket(connection, arguments).await?,
@@ -123,7 +123,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
 async fn download(connection: &Connection, arguments: &BackupArguments, path: &Path) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
     let alternative = "`pm cluster backup - > FILE` writes the backup without checking it; keep that file private";
-    let server = crate::program::server("check a downloaded backup", alternative)?;
+    let server = crate::program::require_server_parts("check a downloaded backup", alternative)?;
 
     let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = directory_of(path);

@@ -18,7 +18,7 @@ use crate::error::CommandResult;
 
 const ACTION: &str = "back up the cluster into its bucket";
 /// The schedule of a cluster that has none yet.
-const DAILY: Span = Span::seconds(24 * 3_600);
+const DEFAULT_BACKUP_INTERVAL: Span = Span::seconds(24 * 3_600);
 
 /// Arguments of `pm cluster bucket`.
 #[derive(Debug, Args)]
@@ -91,7 +91,7 @@ async fn order_backups(
 
     let request = ClusterBackupRequest {
         passphrase: Some(passphrase.clone()),
-        every: view.every.or(Some(DAILY)),
+        every: view.every.or(Some(DEFAULT_BACKUP_INTERVAL)),
         with_services: true,
     };
     connection.change(&CREATE, (), &request, ACTION).await?;

@@ -48,13 +48,13 @@ impl Finding {
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &CheckArguments) -> CommandResult {
-    let findings = findings(connection, arguments).await?;
+    let findings = run_checks(connection, arguments).await?;
     connection.print(&findings, |findings| human(findings))?;
     if findings.iter().all(|finding| finding.problem.is_none()) { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// Runs all checks.
-pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments) -> CommandResult<Vec<Finding>> {
+pub(crate) async fn run_checks(connection: &Connection, arguments: &CheckArguments) -> CommandResult<Vec<Finding>> {
     let mut nodes = connection.nodes(ACTION).await?;
     nodes.retain(|node| node.state == NodeState::Active);
     let hearts = nodes
@@ -70,10 +70,10 @@ pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments
 
     let mut findings = Vec::new();
     for node in hearts {
-        findings.extend(sandbox(connection, node).await);
+        findings.extend(check_sandbox(connection, node).await);
     }
     match &trial {
-        Ok(trial) => findings.extend(examine(connection, trial, &nodes, arguments).await),
+        Ok(trial) => findings.extend(check_nodes(connection, trial, &nodes, arguments).await),
         Err(error) => findings.push(Finding { node: None, check: "starts", problem: Some(error.human()) }),
     }
 
@@ -95,7 +95,7 @@ fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
 }
 
 /// The features of sandboxes that a node reports as missing.
-async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
+async fn check_sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
     let response = connection.client.node(node.id).await;
     let isolation = connection.optional(response, &format!("check the sandboxes of node {}", node.id))?.isolation?;
 
@@ -113,7 +113,7 @@ async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
     Some(Finding::new(node, "is isolated", Some(problem)))
 }
 
-async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
+async fn check_nodes(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
     let response = connection.client.get(&VIEW, (), &NoQuery {}).await;
     let firewall = response.map_err(|error| firewall_problem(error.status(), &connection.failed(VIEW.action)(error)));
 
@@ -139,12 +139,12 @@ async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], argumen
             findings.push(Finding::new(
                 node,
                 "answers through the router",
-                outside::request(node, &trial.url).await.err(),
+                outside::request_trial_page(node, &trial.url).await.err(),
             ));
         }
 
         if let Some(port) = instance.and_then(|instance| instance.port) {
-            findings.push(outside::bypass(node, port, nodes, firewall.as_ref().map_err(String::as_str)).await);
+            findings.push(outside::check_instance_port(node, port, nodes, firewall.as_ref().map_err(String::as_str)).await);
         }
         findings
     });

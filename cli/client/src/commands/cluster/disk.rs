@@ -8,7 +8,7 @@ use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The commands that free the space in each column.
-const ADVICE: &str = "To free space:
+const FREE_SPACE_ADVICE: &str = "To free space:
   DATA      delete rows or files in `pm service shell APP`
   BACKUPS   `pm service backup APP --delete NUMBER`, also for data that a restore replaced
   VERSIONS  `pm release deregister APP RELEASE` removes an old release's instances
@@ -23,7 +23,7 @@ pub(super) async fn run(connection: &Connection) -> CommandResult {
     let disks = connection.get(&USAGE, (), USAGE.action).await?;
     connection.print(&disks, |disks| {
         let nodes: Vec<String> = disks.iter().map(format_node).collect();
-        format!("{}\n{ADVICE}", nodes.join("\n"))
+        format!("{}\n{FREE_SPACE_ADVICE}", nodes.join("\n"))
     })
 }
 

@@ -39,13 +39,13 @@ enum IsolateVerb {
     /// Let all applications reach an address on the nodes, or the metadata service.
     Open {
         /// An address with its port. 127.0.0.1 is the node that the application runs on.
-        #[arg(value_parser = address)]
+        #[arg(value_parser = parse_address)]
         address: SocketAddr,
     },
     /// Close an address again.
     Close {
         /// An address that was opened.
-        #[arg(value_parser = address)]
+        #[arg(value_parser = parse_address)]
         address: SocketAddr,
     },
     /// Exempt an application, and restart it. Without a flag, from both parts.
@@ -66,7 +66,7 @@ enum IsolateVerb {
     },
 }
 
-fn address(text: &str) -> Result<SocketAddr, &'static str> {
+fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
     let text = text.trim().to_ascii_lowercase().replace("localhost:", "127.0.0.1:");
     text.parse().map_err(|_| "write an IP address with its port, such as 127.0.0.1:25 or [2001:db8::7]:25")
 }
@@ -78,8 +78,8 @@ pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -
     };
 
     let change = match &arguments.verb {
-        None => return switch(connection, arguments).await,
-        Some(IsolateVerb::Show) => return connection.print(&view(connection).await?, describe),
+        None => return switch_isolation(connection, arguments).await,
+        Some(IsolateVerb::Show) => return connection.print(&fetch_isolation(connection).await?, describe),
         Some(IsolateVerb::Open { address }) => IsolationChange::Open { address: *address },
         Some(IsolateVerb::Close { address }) => IsolationChange::Close { address: *address },
         Some(IsolateVerb::Exempt { application, network, system_calls }) => {
@@ -92,14 +92,14 @@ pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -
     connection.print(&apply(connection, change).await?, describe)
 }
 
-async fn view(connection: &Connection) -> CommandResult<IsolationView> {
+async fn fetch_isolation(connection: &Connection) -> CommandResult<IsolationView> {
     connection.get(&VIEW, (), VIEW.action).await
 }
 
 /// Shows the restarts, asks for confirmation, and changes the setting.
-async fn switch(connection: &Connection, arguments: &IsolateArguments) -> CommandResult {
+async fn switch_isolation(connection: &Connection, arguments: &IsolateArguments) -> CommandResult {
     let is_on = !arguments.off;
-    let restarts = outdated(&view(connection).await?, is_on);
+    let restarts = applications_to_restart(&fetch_isolation(connection).await?, is_on);
     let plan = match restarts.as_slice() {
         [] => "No application needs a restart.".to_owned(),
         names => format!("This restarts {}, one at a time.", list(names)),
@@ -123,7 +123,7 @@ async fn switch(connection: &Connection, arguments: &IsolateArguments) -> Comman
 
     let view = apply(connection, IsolationChange::Switch { is_on }).await?;
     connection.print(&view, describe)?;
-    if outdated(&view, is_on).is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
+    if applications_to_restart(&view, is_on).is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// Makes a change, and waits until the cluster has restarted the affected applications.
@@ -133,12 +133,12 @@ async fn apply(connection: &Connection, change: IsolationChange) -> CommandResul
     let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
-        let view = view(connection).await?;
+        let view = fetch_isolation(connection).await?;
         if !view.is_restarting {
             connection.progress.clear();
             return Ok(view);
         }
-        let remaining = outdated(&view, view.is_on).len();
+        let remaining = applications_to_restart(&view, view.is_on).len();
         connection
             .progress
             .spin(&format!("restarting applications, {remaining} left; this continues if you stop pm …"));
@@ -146,7 +146,7 @@ async fn apply(connection: &Connection, change: IsolationChange) -> CommandResul
 }
 
 /// The names of the applications whose instances must restart for isolation to be on, or off.
-fn outdated(view: &IsolationView, is_on: bool) -> Vec<String> {
+fn applications_to_restart(view: &IsolationView, is_on: bool) -> Vec<String> {
     view.applications
         .iter()
         .filter(|application| if is_on { application.restarts_if_on } else { application.restarts_if_off })
@@ -176,7 +176,7 @@ fn describe(view: &IsolationView) -> String {
     }
 
     if view.is_restarting {
-        lines.push(format!("Still to restart: {}", list(&outdated(view, view.is_on))));
+        lines.push(format!("Still to restart: {}", list(&applications_to_restart(view, view.is_on))));
     }
     lines.extend(view.problems.iter().map(|problem| format!("problem: {problem}")));
     lines.join("\n")

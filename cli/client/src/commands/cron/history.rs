@@ -26,7 +26,7 @@ pub(crate) struct HistoryArguments {
 }
 
 /// The number of runs in one request.
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 /// Shows the newest runs.
 pub(super) async fn run(connection: &Connection, arguments: &HistoryArguments) -> CommandResult {
@@ -56,7 +56,7 @@ async fn fetch(
 
         let page = connection
             .client
-            .cron_runs(view.id, name.as_deref(), before, remaining.min(PAGE))
+            .cron_runs(view.id, name.as_deref(), before, remaining.min(PAGE_SIZE))
             .await
             .map_err(connection.failed(action.clone()))
             .map_err(|error| suggest_list(error, view))?;
@@ -81,7 +81,7 @@ fn row(run: &CronRunView) -> Vec<String> {
     vec![
         run.id.to_string(),
         printable(&run.cron),
-        scheduled(run),
+        describe_scheduled_time(run),
         variant_name(&run.state),
         lateness(run).map_or_else(|| "-".to_owned(), Span::rounded),
         run.duration.map_or_else(|| "-".to_owned(), Span::rounded),
@@ -92,7 +92,7 @@ fn row(run: &CronRunView) -> Vec<String> {
     ]
 }
 
-fn scheduled(run: &CronRunView) -> String {
+fn describe_scheduled_time(run: &CronRunView) -> String {
     match (run.trigger, run.count) {
         (CronTrigger::Manual, _) => format!("{} by hand", run.scheduled),
         (CronTrigger::Schedule, 0 | 1) => run.scheduled.to_string(),

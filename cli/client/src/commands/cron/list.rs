@@ -67,7 +67,7 @@ fn row(cron: &CronView, crons: &[CronView]) -> Vec<String> {
     ]
 }
 
-/// The name alone where it is unique, so that users can type what they see.
+/// The cron's name, unqualified if it is unique, so that users can type what they see.
 fn short_name(cron: &CronView, crons: &[CronView]) -> String {
     let is_unique = crons.iter().filter(|other| other.name == cron.name).count() == 1;
     if is_unique { cron.name.clone() } else { cron.key() }

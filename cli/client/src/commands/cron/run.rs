@@ -11,7 +11,7 @@ use host::printable;
 use tokio::time::Instant;
 
 use super::{CronTarget, read_log, suggest_list};
-use crate::connection::follow::INTERRUPTED;
+use crate::connection::follow::INTERRUPTED_EXIT_CODE;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::suggestion::application_argument;
@@ -182,7 +182,7 @@ fn interruption(arguments: &RunArguments, action: &str, application: &str) -> Co
         "it was interrupted; the run continues in the cluster",
     )
     .next(format!("`pm cron history {application} {}` shows its outcome", shell_word(&arguments.target.name)))
-    .exit_code(INTERRUPTED)
+    .exit_code(INTERRUPTED_EXIT_CODE)
 }
 
 /// `application` is the application as an argument of `pm`.

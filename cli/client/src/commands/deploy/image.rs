@@ -22,7 +22,7 @@ pub(crate) fn is_image(text: &str) -> bool {
     is_reference(text) && (text.contains(':') || has_registry)
 }
 
-/// The image that the arguments name, if they name one.
+/// Returns the image that is given in the arguments, if any.
 pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Option<&str>> {
     let reference = arguments.directory.to_str().filter(|text| is_image(text) && !arguments.directory.exists());
 

@@ -15,7 +15,7 @@ use crate::older_clusters::hint_at_old_cluster;
 use crate::terminal::suggestion::with_workspace;
 
 /// The topics of notices about the cluster's decisions. Notices about the manifest have already been printed.
-const DECISIONS: [&str; 5] = [SERVICES_KEY, SETTINGS_KEY, image::NOTICE_KEY, HOSTNAMES_KEY, keep::KEY];
+const DECISION_TOPICS: [&str; 5] = [SERVICES_KEY, SETTINGS_KEY, image::NOTICE_KEY, HOSTNAMES_KEY, keep::KEY];
 
 /// A deployment that has started, and the application as it was before.
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ impl StartedDeployment<'_> {
         action: &str,
     ) -> CommandResult<DeployOutput> {
         let Self { application, started, before } = self;
-        for notice in started.notices.iter().filter(|notice| DECISIONS.contains(&notice.path.as_str())) {
+        for notice in started.notices.iter().filter(|notice| DECISION_TOPICS.contains(&notice.path.as_str())) {
             connection.progress.item(&PlanItem::notice(&notice.message));
         }
 
@@ -45,7 +45,7 @@ impl StartedDeployment<'_> {
 
         connection.inform(&format!("deploying release {release} of `{application}` (job {job})"));
         if arguments.detach {
-            // The deployment has begun, so it is no error if its story cannot be read.
+            // The deployment has already begun, so a failure to read the job's story is not an error.
             let story = connection.client.job(job).await.map(|view| view.story);
             return Ok(DeployOutput {
                 job: Some(job),

@@ -21,7 +21,7 @@ use crate::projects::manifest::Manifest;
 use crate::system::random_text;
 use crate::terminal::suggestion::with_workspace;
 
-/// What the cluster already has of an application.
+/// The parts of an application that already exist in the cluster.
 pub(super) struct ApplicationInCluster {
     pub(super) existing: ExistingApplication,
     /// False if the application runs without a plan, or if the cluster is too old for plans.
@@ -29,7 +29,7 @@ pub(super) struct ApplicationInCluster {
 }
 
 /// The existing parts of an application.
-pub(super) async fn existing(
+pub(super) async fn fetch_existing(
     connection: &Connection,
     name: &ApplicationName,
     view: Option<&ApplicationView>,
@@ -60,7 +60,7 @@ pub(super) async fn existing(
 
     let mut generation = Some(Generation::default());
     if let Some(view) = view {
-        let settings = settings(connection, view, action).await?;
+        let settings = fetch_variables(connection, view, action).await?;
         // A preview inherits the plan's generation from its original.
         if has_run(&view) || workspace.is_some_and(|workspace| workspace.tags.contains_key(PREVIEW_OF)) {
             generation = Generation::of_release(|name| {
@@ -81,7 +81,7 @@ pub(super) async fn existing(
 }
 
 /// All variables of an application.
-pub(super) async fn settings(
+pub(super) async fn fetch_variables(
     connection: &Connection,
     view: &ApplicationView,
     action: &str,
@@ -164,7 +164,7 @@ fn is_running(before: Option<&ApplicationView>) -> bool {
 }
 
 /// The lines of the plan about variables that stay unset. A running application gets no values: it may not need them.
-pub(super) fn missing(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
+pub(super) fn describe_missing_variables(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
     let application = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
     let mut items = Vec::new();
 
@@ -188,7 +188,7 @@ pub(super) fn missing(connection: &Connection, manifest: &Manifest, before: Opti
 }
 
 /// The values of the variables that a new application lacks.
-pub(super) fn values(
+pub(super) fn collect_missing_values(
     connection: &Connection,
     manifest: &Manifest,
     before: Option<&ApplicationView>,

@@ -55,7 +55,7 @@ impl Package {
         let mounted = mounted_paths(&manifest.checked.spec);
         let needed = mounted.clone();
         let images: Vec<ImageSource> = manifest.checked.spec.images().map(|image| image.source.clone()).collect();
-        let (contents, git_ignored, build_notice) = blocking(action, move || {
+        let (contents, git_ignored, build_notice) = run_blocking(action, move || {
             let (mut contents, build_notice) = if is_recognized {
                 list_project(&source, needed, &images)?
             } else {
@@ -76,7 +76,7 @@ impl Package {
         let position = progress.position();
         let seed_directories = manifest.settings.seeds.clone();
         let (packed, seeds) =
-            blocking(action, move || Ok((contents.pack(&target, &position)?, seeds(&contents, seed_directories))))
+            run_blocking(action, move || Ok((contents.pack(&target, &position)?, fingerprint_seeds(&contents, seed_directories))))
                 .await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
@@ -140,7 +140,7 @@ impl Package {
     }
 }
 
-fn seeds(contents: &Contents, directories: BTreeSet<String>) -> io::Result<Seeds> {
+fn fingerprint_seeds(contents: &Contents, directories: BTreeSet<String>) -> io::Result<Seeds> {
     directories
         .into_iter()
         .map(|directory| {
@@ -245,7 +245,7 @@ fn ignored_notice(ignored: &GitIgnored) -> String {
     )
 }
 
-async fn blocking<Done: Send + 'static>(
+async fn run_blocking<Done: Send + 'static>(
     action: &str,
     work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
 ) -> CommandResult<Done> {

@@ -12,7 +12,7 @@ use project::without_suggestions;
 
 use super::package::Package;
 use super::recognition::{ClusterSupport, recognize_for_cluster};
-use super::{Deployment, Skip, needs, settings};
+use super::{Deployment, Skip, needs, fetch_variables};
 use crate::connection::Connection;
 use crate::error::{CommandResult, code};
 use crate::projects::manifest::{Manifest, notice_item, plan_heading};
@@ -21,7 +21,7 @@ use crate::projects::origin::Project;
 /// The decisions of `pm` about a deployment.
 pub(super) struct Plan {
     pub(super) manifest: Manifest,
-    /// The application as it was; none before its first deployment.
+    /// The application before this deployment; `None` for the first deployment.
     pub(super) before: Option<ApplicationView>,
     /// Completes "could not …".
     pub(super) action: String,
@@ -95,7 +95,7 @@ impl Plan {
         let origin =
             project.origin().filter(|origin| manifest.is_recognized() || !matches!(origin, Origin::Path { .. }));
 
-        let answers = needs::values(connection, &manifest, before.as_ref(), &action)?;
+        let answers = needs::collect_missing_values(connection, &manifest, before.as_ref(), &action)?;
         Ok(Self {
             settings: [deployment.settings.clone(), answers].concat(),
             origin: deployment.origin.clone().or(origin),
@@ -194,6 +194,6 @@ fn items_of(connection: &Connection, manifest: &Manifest, before: Option<&Applic
         .iter()
         .filter(|notice| !manifest.is_recognized() || !notice.path.is_empty())
         .map(|notice| notice_item(&manifest.path, notice));
-    let missing = needs::missing(connection, manifest, before);
+    let missing = needs::describe_missing_variables(connection, manifest, before);
     manifest.plan.iter().cloned().chain(notices).chain(missing).collect()
 }

@@ -10,7 +10,7 @@ use crate::connection::queue::when_idle;
 use crate::error::{CommandResult, code};
 
 pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -> CommandResult {
-    let name = application(arguments)?;
+    let name = application_from_arguments(arguments)?;
     let connection = &Connection::to_workspace(global).await?;
     let action = format!("build `{name}` again");
     let before = connection.application(&name).await?;
@@ -42,7 +42,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
 }
 
 /// The application that the arguments name. A word without a slash is its name, even if a directory has that name too.
-fn application(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
+fn application_from_arguments(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
     let argument = arguments.directory.to_str().filter(|argument| !argument.starts_with('.'));
     let name_in_argument = argument.and_then(|argument| ApplicationName::parse(argument).ok());
     match arguments.name.clone().or(name_in_argument) {

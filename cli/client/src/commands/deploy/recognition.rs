@@ -108,7 +108,7 @@ pub(super) async fn recognize_for_cluster(
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
     let ApplicationInCluster { mut existing, is_planned } =
-        needs::existing(connection, name, before.as_ref(), &action).await?;
+        needs::fetch_existing(connection, name, before.as_ref(), &action).await?;
 
     let approach = arguments.approach.chosen().unwrap_or_else(|| approach_of(before.as_ref()));
     if matches!(approach, Approach::Best | Approach::Dockerfile) {

@@ -15,7 +15,7 @@ const BUSY_REQUESTS: u64 = 10;
 /// The seconds before the switch that count as recent.
 const SECONDS_BEFORE: u64 = 5;
 /// The longest wait for the figures after the deployment has finished.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const STATISTICS_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The requests of a period.
@@ -33,7 +33,7 @@ pub(super) async fn report_requests(connection: &Connection, job: &Job, before: 
         return;
     }
 
-    if let Ok(Some(RequestCounts { requests, errors })) = timeout(TIMEOUT, count(connection, job)).await {
+    if let Ok(Some(RequestCounts { requests, errors })) = timeout(STATISTICS_TIMEOUT, count(connection, job)).await {
         let noun = if requests == 1 { "request" } else { "requests" };
         let requests = with_commas(requests);
         let errors = with_commas(errors);

@@ -9,7 +9,7 @@ use super::plan::Plan;
 use super::recognition::ClusterSupport;
 use super::{Deployment, Skip, find, older_cluster};
 use crate::connection::queue::{wait_for, when_idle};
-use crate::connection::review::STALE;
+use crate::connection::review::STALE_COMPARISON_REASON;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 
@@ -35,14 +35,14 @@ impl DeploymentStarter<'_> {
                 when_idle(self.connection, self.plan.application(), async || self.confirm(&request).await).await?;
             match self.send(&request).await {
                 Err(error) if error.code == ProblemCode::ComparisonStale => {
-                    self.connection.inform(STALE);
+                    self.connection.inform(STALE_COMPARISON_REASON);
                 }
                 started => return started,
             }
         }
     }
 
-    /// Shows the comparison. Returns its ID if a person was there to read it.
+    /// Shows the comparison. Returns the comparison's ID if a person has reviewed the changes.
     async fn confirm(&self, request: &DeployRequest) -> CommandResult<Option<Digest>> {
         let connection = self.connection;
         let name = self.plan.application();
@@ -67,7 +67,7 @@ impl DeploymentStarter<'_> {
         }
         connection.ask_for_consent(&dry_run, action)?;
 
-        let is_read = connection.asks() || connection.confirms.borrow().is_some();
+        let is_read = connection.asks_for_confirmation() || connection.confirms.borrow().is_some();
         let is_confirmed = is_read && self.plan.support == ClusterSupport::Current;
         Ok(if is_confirmed { dry_run.id } else { None })
     }

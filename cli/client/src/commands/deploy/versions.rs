@@ -10,15 +10,15 @@ use common::toolchain::{ToolView, range};
 use crate::connection::Connection;
 
 /// The longest wait for all answers. The node may be busy with another toolchain, and the build chooses anyway.
-const WAIT: Duration = Duration::from_secs(45);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Lists the available versions of each tool that the `current` release lacks. Stops after [`WAIT`].
+/// Lists the available versions of each tool that the `current` release lacks. Stops after [`RESPONSE_TIMEOUT`].
 pub(super) async fn look_up(
     connection: &Connection,
     spec: &VersionSpec,
     current: &[ToolView],
 ) -> Vec<(String, Vec<Vec<u32>>)> {
-    let deadline = tokio::time::Instant::now() + WAIT;
+    let deadline = tokio::time::Instant::now() + RESPONSE_TIMEOUT;
     let mut available = Vec::new();
 
     for tool in spec.tools() {

@@ -23,7 +23,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::{session, value};
 
 /// The variable with the credentials of all services.
-const SERVICES: &str = "PM_SERVICES";
+const SERVICES_VARIABLE: &str = "PM_SERVICES";
 
 /// The variables that describe the node or the sandbox, and would be wrong on this machine.
 const NODE_VARIABLES: &str =
@@ -58,24 +58,24 @@ pub(super) async fn run(
     let id = connection.application(application).await?.id;
     let mut variables = read_variables(connection, id, instance_type.clone()).await.map_err(failed)?;
     let mut services: BTreeMap<ServiceName, Map<String, Value>> =
-        serde_json::from_str(variables.get(SERVICES).map_or("{}", String::as_str))
-            .map_err(|_| failed(format!("{SERVICES} is not valid JSON")))?;
+        serde_json::from_str(variables.get(SERVICES_VARIABLE).map_or("{}", String::as_str))
+            .map_err(|_| failed(format!("{SERVICES_VARIABLE} is not valid JSON")))?;
 
     let mut tunnels = Vec::new();
     let databases = services.iter_mut().filter(|(_, credentials)| is_database(credentials));
     for ((name, credentials), port) in databases.zip(FORWARDED_PORT..) {
         if is_session {
-            redirect(credentials, &mut variables, ([127, 0, 0, 1], port).into());
+            redirect_to_tunnel(credentials, &mut variables, ([127, 0, 0, 1], port).into());
             let forward = format!("{port}:{name}.{application}.{}:1", connection.workspace);
             connection.inform(&format!("To reach `{name}`, run `ssh` with `-N -L {forward}`."));
             continue;
         }
         let tunnel = Tunnel::to(application, name).await.map_err(failed)?;
-        redirect(credentials, &mut variables, tunnel.address);
+        redirect_to_tunnel(credentials, &mut variables, tunnel.address);
         tunnels.push(tunnel);
     }
 
-    variables.insert(SERVICES.to_owned(), json!(services).to_string());
+    variables.insert(SERVICES_VARIABLE.to_owned(), json!(services).to_string());
     let text = PULLED_HEADER.to_owned()
         + &format_dotenv(connection, variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if is_session {
@@ -121,7 +121,7 @@ fn is_database(credentials: &Map<String, Value>) -> bool {
 }
 
 /// Replaces the address of a database in its credentials, in URLs, and in pairs such as `DB_HOST` and `DB_PORT`.
-fn redirect(credentials: &mut Map<String, Value>, variables: &mut BTreeMap<String, String>, tunnel: SocketAddr) {
+fn redirect_to_tunnel(credentials: &mut Map<String, Value>, variables: &mut BTreeMap<String, String>, tunnel: SocketAddr) {
     let Some(old_address) = address(credentials) else {
         return;
     };

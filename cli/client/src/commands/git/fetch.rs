@@ -25,7 +25,7 @@ pub(super) const REQUEST_VARIABLE: &str = "PM_FETCH";
 /// The largest request on standard input: far more than a private key.
 const REQUEST_MAX_BYTES: u64 = 1 << 20;
 /// The time limit of a request to a forge.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const FORGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
     application: &ApplicationName,
@@ -138,7 +138,7 @@ pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError 
 
 /// The client for the API of a forge.
 pub(super) fn forge_client() -> reqwest::Result<reqwest::Client> {
-    node::http::builder().timeout(TIMEOUT).build()
+    node::http::builder().timeout(FORGE_TIMEOUT).build()
 }
 
 /// Sends a request, and follows the redirect of a renamed repository with the same method. A redirect to another

@@ -83,7 +83,7 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
         && except.as_ref() != Some(&*commit)
     {
         let api = ForgeApi::find(repository).await?;
-        result.checks = api.checks(commit).await.map_err(|error| match error {
+        result.checks = api.fetch_checks(commit).await.map_err(|error| match error {
             ForgeError::Refused(StatusCode::FORBIDDEN) => ForgeError::ChecksRefused(api.forge.permissions_for_checks()),
             error => error,
         })?;
@@ -91,7 +91,7 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
             result.parent = api.only_parent(commit).await?;
         }
         if let Some(parent) = &result.parent {
-            result.is_parent_held = api.checks(parent).await?.block_deployment();
+            result.is_parent_held = api.fetch_checks(parent).await?.block_deployment();
         }
         result.forge = Some(api.forge);
     }
@@ -187,7 +187,7 @@ impl<'a> ForgeApi<'a> {
 
     /// Reads the checks of a commit. GitHub's check suites are left out, because an installed app has one for each
     /// commit even if it runs nothing.
-    async fn checks(&self, commit: &str) -> Result<Checks, ForgeError> {
+    async fn fetch_checks(&self, commit: &str) -> Result<Checks, ForgeError> {
         let listed_runs = match self.forge.runs_list(commit) {
             Some(runs) => self.list(&runs.path, runs.entries_pointer).await,
             None => Ok(Vec::new()),

@@ -7,8 +7,8 @@ use clap::Args;
 use common::id::ApplicationName;
 use common::repository::ProjectFolder;
 
-use super::receiver::{APPLICATION, BRANCH, CURRENT, FOLDER, PUSH_OPTIONS, REPOSITORY, UNKNOWN, UNKNOWN_DESCRIPTION};
-use super::{BRANCHES, capture_stdout, failed};
+use super::receiver::{APPLICATION_VARIABLE, BRANCH_VARIABLE, CURRENT_COMMIT_VARIABLE, FOLDER_VARIABLE, PUSH_OPTIONS, REPOSITORY_VARIABLE, UNKNOWN_COMMIT_VARIABLE, UNKNOWN_DESCRIPTION};
+use super::{DEFAULT_BRANCHES, capture_stdout, failed};
 use crate::commands::deploy::{Deployment, superseded_error};
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandResult;
@@ -33,8 +33,8 @@ pub(crate) struct PushedArguments {
 pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> CommandResult {
     let action = "accept the push";
     let variable = |name: &str| std::env::var(name).map_err(|_| failed(action, &"this command is only for `git push`"));
-    let repository = variable(REPOSITORY)?;
-    let application = variable(APPLICATION)?;
+    let repository = variable(REPOSITORY_VARIABLE)?;
+    let application = variable(APPLICATION_VARIABLE)?;
 
     let Some(name) = pushed.reference.strip_prefix("refs/heads/") else {
         let (_, name) = pushed.reference.rsplit_once('/').unwrap_or_default();
@@ -54,28 +54,28 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
         quarantine: std::env::var_os("GIT_QUARANTINE_PATH").map(PathBuf::from),
     };
     let mut source = Source::from_commit(&repository, &pushed.new, application.as_str())?;
-    let folder = serde_json::from_str(&variable(FOLDER)?).map_err(|error| failed(action, &error))?;
+    let folder = serde_json::from_str(&variable(FOLDER_VARIABLE)?).map_err(|error| failed(action, &error))?;
     let folder = ProjectFolder { directory: push_option("dir="), manifest: push_option("manifest=") }.or(folder);
 
     let deployment = Deployment {
         // Of two simultaneous pushes, the second does not know about the first.
-        base_commit: if is_replacing() { None } else { std::env::var(CURRENT).ok() },
+        base_commit: if is_replacing() { None } else { std::env::var(CURRENT_COMMIT_VARIABLE).ok() },
         ..Deployment::of_folder(&application, &mut source, &folder)?
     };
     deployment.run(global).await
 }
 
 fn check_branch(name: &str, action: &str) -> CommandResult {
-    let branch = std::env::var(BRANCH).ok();
+    let branch = std::env::var(BRANCH_VARIABLE).ok();
     let is_deployed = match &branch {
         Some(branch) => branch == name,
-        None => BRANCHES.contains(&name),
+        None => DEFAULT_BRANCHES.contains(&name),
     };
     if is_deployed {
         return Ok(());
     }
 
-    let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
+    let branch = branch.as_deref().unwrap_or(DEFAULT_BRANCHES[0]);
     let next = format!("push it to `{branch}`: git push REMOTE {name}:{branch}");
     Err(failed(action, &format!("this remote does not deploy the branch `{name}`")).next(next))
 }
@@ -101,7 +101,7 @@ fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
         return Err(superseded_error(action));
     }
 
-    let Ok(unknown_commit) = std::env::var(UNKNOWN) else {
+    let Ok(unknown_commit) = std::env::var(UNKNOWN_COMMIT_VARIABLE) else {
         return Ok(());
     };
     // If the current commit belongs to the history of the new commit, the push has brought it along.

@@ -17,7 +17,7 @@ use common::repository::ProjectFolder;
 use common::revision::Revision;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{BRANCHES, capture_stdout, failed, git};
+use super::{DEFAULT_BRANCHES, capture_stdout, failed, git};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandResult;
@@ -55,16 +55,16 @@ pub(crate) struct AnswerArguments {
 }
 
 /// Variables for the hook: the repository with the commits, its application, and the only branch to deploy.
-pub(super) const REPOSITORY: &str = "PM_GIT_REPOSITORY";
-pub(super) const APPLICATION: &str = "PM_GIT_APPLICATION";
-pub(super) const BRANCH: &str = "PM_GIT_BRANCH";
+pub(super) const REPOSITORY_VARIABLE: &str = "PM_GIT_REPOSITORY";
+pub(super) const APPLICATION_VARIABLE: &str = "PM_GIT_APPLICATION";
+pub(super) const BRANCH_VARIABLE: &str = "PM_GIT_BRANCH";
 /// The current commit.
-pub(super) const CURRENT: &str = "PM_GIT_CURRENT";
+pub(super) const CURRENT_COMMIT_VARIABLE: &str = "PM_GIT_CURRENT";
 /// The current commit, if this repository did not have it before the push; and a description of that commit for people.
-pub(super) const UNKNOWN: &str = "PM_GIT_UNKNOWN";
+pub(super) const UNKNOWN_COMMIT_VARIABLE: &str = "PM_GIT_UNKNOWN";
 pub(super) const UNKNOWN_DESCRIPTION: &str = "PM_GIT_UNKNOWN_IN_WORDS";
 /// The application's folder, as JSON.
-pub(super) const FOLDER: &str = "PM_GIT_FOLDER";
+pub(super) const FOLDER_VARIABLE: &str = "PM_GIT_FOLDER";
 
 /// A file with the push options, and the hook that writes it, because git passes options only to this hook.
 pub(super) const PUSH_OPTIONS: &str = "push-options";
@@ -79,7 +79,7 @@ cat > /dev/null
 "#;
 
 /// The configuration of the repository.
-const SETTINGS: [(&str, &str); 6] = [
+const GIT_SETTINGS: [(&str, &str); 6] = [
     ("receive.shallowUpdate", "true"),
     // Our own hook refuses this.
     ("receive.denyDeleteCurrent", "ignore"),
@@ -91,7 +91,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("receive.maxInputSize", "4g"),
 ];
 /// The variable with the directory that a heart keeps between runs of `pm`.
-const CACHE: &str = "XDG_CACHE_HOME";
+const CACHE_VARIABLE: &str = "XDG_CACHE_HOME";
 /// The number of pushes whose objects are kept. After that, they are deleted, and everything is sent once more.
 const PACKS_MAX: usize = 200;
 
@@ -128,7 +128,7 @@ pub(super) async fn serve(arguments: &ServeArguments, global: &GlobalArguments) 
 pub(super) async fn handle_push(arguments: &AnswerArguments, global: &GlobalArguments) -> CommandResult {
     let application = &arguments.application;
     let action = format!("receive a push for `{application}`");
-    let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
+    let cache = std::env::var_os(CACHE_VARIABLE).map(|cache| PathBuf::from(cache).join("push/objects"));
     let options: &[&str] = match arguments {
         AnswerArguments { stateful: true, .. } => &[],
         AnswerArguments { advertise: true, .. } => &["--stateless-rpc", "--advertise-refs"],
@@ -182,7 +182,7 @@ impl Push<'_> {
         let hooks = repository.join("hooks").to_string_lossy().into_owned();
         // Overrides the user's global hooks.
         let hooks_setting = ("core.hooksPath", hooks.as_str());
-        for (key, value) in SETTINGS.into_iter().chain([hooks_setting]) {
+        for (key, value) in GIT_SETTINGS.into_iter().chain([hooks_setting]) {
             capture_stdout(git(&["--git-dir", &path, "config", key, value]), action)?;
         }
 
@@ -191,27 +191,27 @@ impl Push<'_> {
         let CurrentRelease { version, connected_folder } = current_release(self.application, global).await?;
         let folder =
             serde_json::to_string(&self.folder.clone().or(connected_folder)).map_err(|error| failed(action, &error))?;
-        receiver.env(FOLDER, folder);
+        receiver.env(FOLDER_VARIABLE, folder);
         if let Some(revision) = version.and_then(|version| version.revision)
             && !revision.is_changed
         {
             let Revision { author, commit, .. } = &revision;
-            receiver.env(CURRENT, commit);
-            if !advertise(&revision, &path, self.branch) {
+            receiver.env(CURRENT_COMMIT_VARIABLE, commit);
+            if !advertise_current_commit(&revision, &path, self.branch) {
                 // Git compares only commits that it has, so the hook compares this commit.
-                receiver.env(UNKNOWN, commit);
+                receiver.env(UNKNOWN_COMMIT_VARIABLE, commit);
                 receiver.env(UNKNOWN_DESCRIPTION, format!("{revision} (by {author})"));
             }
         }
 
         receiver.env(
-            REPOSITORY,
+            REPOSITORY_VARIABLE,
             match &self.existing_objects {
                 ExistingObjects::All(pushing) => pushing,
                 ExistingObjects::Earlier(_) | ExistingObjects::Nothing => &repository,
             },
         );
-        receiver.env(APPLICATION, self.application.as_str());
+        receiver.env(APPLICATION_VARIABLE, self.application.as_str());
         receiver.env("PM_WORKSPACE", global.workspace.as_str());
         if let Some(url) = &global.url {
             receiver.env("PM_URL", url);
@@ -220,7 +220,7 @@ impl Push<'_> {
             receiver.env("PM_CA", ca);
         }
         if let Some(branch) = self.branch {
-            receiver.env(BRANCH, branch);
+            receiver.env(BRANCH_VARIABLE, branch);
         }
 
         let status = receiver.status().map_err(|error| failed(action, &error))?;
@@ -267,8 +267,8 @@ fn add_hooks(repository: &Path) -> io::Result<()> {
 }
 
 /// Sets the repository's branches to the current commit. Returns false if the repository does not have that commit.
-fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> bool {
-    let branches = branch.map_or_else(|| BRANCHES.to_vec(), |branch| vec![branch]);
+fn advertise_current_commit(revision: &Revision, repository: &str, branch: Option<&str>) -> bool {
+    let branches = branch.map_or_else(|| DEFAULT_BRANCHES.to_vec(), |branch| vec![branch]);
     branches.into_iter().all(|branch| {
         let reference = format!("refs/heads/{branch}");
         let update = ["--git-dir", repository, "update-ref", &reference, &revision.commit];
@@ -276,7 +276,7 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
     })
 }
 
-/// What a push needs to know about the application before it.
+/// The application's version and folder before the push.
 #[derive(Default)]
 struct CurrentRelease {
     version: Option<VersionView>,

@@ -6,16 +6,16 @@ use clap::Args;
 use common::id::ApplicationName;
 use reqwest::Url;
 
-use super::{BRANCHES, capture_stdout, failed, git};
+use super::{DEFAULT_BRANCHES, capture_stdout, failed, git};
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
 use crate::terminal::output::Output;
 
 /// How git marks a program that replaces a server.
-const TRANSPORT: &str = "ext::";
+const TRANSPORT_PREFIX: &str = "ext::";
 /// Git replaces this with the service that it wants.
-const SERVICE: &str = "%S";
+const SERVICE_PLACEHOLDER: &str = "%S";
 
 /// Arguments of `pm repository remote`.
 #[derive(Debug, Args)]
@@ -35,13 +35,13 @@ pub(crate) struct RemoteArguments {
 pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> CommandResult {
     let RemoteArguments { application, name, branch, .. } = arguments;
     let action = format!("add the remote `{name}`");
-    let address = address(arguments, global, &action)?;
+    let address = remote_address(arguments, global, &action)?;
 
     let key = format!("remote.{name}.url");
     // The command fails if there is no such remote.
     let old_address =
         capture_stdout(git(&["config", "--get", &key]), &action).ok().filter(|existing| *existing != address);
-    if old_address.as_ref().is_some_and(|existing| !existing.starts_with(TRANSPORT)) {
+    if old_address.as_ref().is_some_and(|existing| !existing.starts_with(TRANSPORT_PREFIX)) {
         let reason = "there is another remote with that name";
         return Err(failed(&action, &reason).next("choose another name with --name"));
     }
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> Comm
         capture_stdout(git(&["config", "--replace-all", key, value]), &action)?;
     }
 
-    let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
+    let branch = branch.as_deref().unwrap_or(DEFAULT_BRANCHES[0]);
     let result = serde_json::json!({ "remote": name, "application": application });
     Output::new(global.format).result(&result, |_| {
         let workspace = &global.workspace;
@@ -78,14 +78,14 @@ pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> Comm
 }
 
 /// The address of the remote: the command that receives a push.
-fn address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) -> CommandResult<String> {
+fn remote_address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) -> CommandResult<String> {
     let RemoteArguments { application, branch, folder, .. } = arguments;
     let program = std::env::current_exe().map_err(|error| failed(action, &error))?;
     let mut words = vec![
         program.to_string_lossy().into_owned(),
         "git".to_owned(),
         "serve".to_owned(),
-        SERVICE.to_owned(),
+        SERVICE_PLACEHOLDER.to_owned(),
         application.to_string(),
         "--workspace".to_owned(),
         global.workspace.to_string(),
@@ -106,8 +106,8 @@ fn address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) 
 
     // Spaces separate the words of such an address, so the spaces inside a word are escaped.
     let escaped = words.iter().map(|word| match word.as_str() {
-        SERVICE => SERVICE.to_owned(),
+        SERVICE_PLACEHOLDER => SERVICE_PLACEHOLDER.to_owned(),
         word => word.replace('%', "%%").replace(' ', "% "),
     });
-    Ok(format!("{TRANSPORT}{}", escaped.collect::<Vec<_>>().join(" ")))
+    Ok(format!("{TRANSPORT_PREFIX}{}", escaped.collect::<Vec<_>>().join(" ")))
 }

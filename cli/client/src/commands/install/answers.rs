@@ -13,7 +13,7 @@ use crate::commands::deploy::ask;
 use crate::error::{CommandError, CommandResult, code};
 
 /// The format of generated passwords: 142 bits, without characters that forms refuse.
-const PASSWORD: SecretFormat = SecretFormat::Alphanumeric(24);
+const PASSWORD_FORMAT: SecretFormat = SecretFormat::Alphanumeric(24);
 
 /// The answers for one application.
 #[derive(Debug, Default)]
@@ -132,7 +132,7 @@ fn read(question: &RecipeQuestion, given: Option<&str>) -> io::Result<Option<Str
 
 /// A password with both cases and a digit, which many programs demand.
 fn new_password() -> Option<String> {
-    std::iter::from_fn(|| PASSWORD.generate(host::random_below)).find(|text| has_both_cases_and_digit(text))
+    std::iter::from_fn(|| PASSWORD_FORMAT.generate(host::random_below)).find(|text| has_both_cases_and_digit(text))
 }
 
 fn has_both_cases_and_digit(text: &str) -> bool {

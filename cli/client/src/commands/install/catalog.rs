@@ -1,4 +1,4 @@
-//! Catalogs: the recipes that are part of `pm`, or those of a repository or directory.
+//! Catalogs of recipes, which are built into `pm` or read from a repository or directory.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -20,7 +20,7 @@ use crate::terminal::{session, value};
 const BUILT_IN: &[&str] = include!(concat!(env!("OUT_DIR"), "/catalog.rs"));
 
 /// The directories of a repository in which recipes are.
-const DIRECTORIES: [&str; 3] = [".", "catalog", "manifests/catalog"];
+const RECIPE_DIRECTORIES: [&str; 3] = [".", "catalog", "manifests/catalog"];
 
 const ACTION: &str = "read the catalog";
 
@@ -103,7 +103,7 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
     let project = Project { directory: &source.directory, named: location };
     let origins: Vec<Origin> = project.origins().collect();
 
-    let directories = DIRECTORIES.iter().filter_map(|name| fs::read_dir(root.join(name)).ok());
+    let directories = RECIPE_DIRECTORIES.iter().filter_map(|name| fs::read_dir(root.join(name)).ok());
     let mut entries = Vec::new();
     for file in directories.flatten() {
         // The files may be from strangers, so links must not lead outside.

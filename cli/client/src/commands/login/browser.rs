@@ -24,9 +24,9 @@ use tokio::task::JoinSet;
 use crate::terminal::browser::open;
 
 /// The port for the browser's redirect. It is fixed, so that every provider can register the address.
-const PORT: u16 = 4259;
+const REDIRECT_PORT: u16 = 4259;
 /// How long a person may take to log in.
-const TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// How long to wait until the browser has the last page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The page that the browser shows after a login.
@@ -72,9 +72,9 @@ async fn with_browser(
     client: String,
     login: &Digest,
 ) -> Result<LogInProof, ProviderError> {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT));
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, REDIRECT_PORT));
     let listener = TcpListener::bind(address).await.map_err(|error| {
-        ProviderError(format!("the browser must return to port {PORT}, which is not available: {error}"))
+        ProviderError(format!("the browser must return to port {REDIRECT_PORT}, which is not available: {error}"))
     })?;
 
     let request = Login { metadata, client, redirect_uri: format!("http://{address}/") };
@@ -82,7 +82,7 @@ async fn with_browser(
     print_line(&format!("log in with the browser: {}", started.url))?;
     open(&started.url);
 
-    let code = tokio::time::timeout(TIMEOUT, await_redirect(&listener, &started.state))
+    let code = tokio::time::timeout(LOGIN_TIMEOUT, await_redirect(&listener, &started.state))
         .await
         .map_err(|_| ProviderError("the login took too long".to_owned()))??;
     request.finish(http, code, &started.verifier).await
@@ -192,7 +192,7 @@ async fn with_device(
     ))?;
 
     let request = client.exchange_device_access_token(&details).map_err(|error| ProviderError::of(&error))?;
-    request.request_async(http, tokio::time::sleep, Some(TIMEOUT)).await.map_err(|error| ProviderError::of(&error))
+    request.request_async(http, tokio::time::sleep, Some(LOGIN_TIMEOUT)).await.map_err(|error| ProviderError::of(&error))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ impl Secrets {
             return Ok(Secret::new(input));
         }
 
-        let line = self.line()?;
+        let line = self.read_input_line()?;
         if line.is_empty() {
             let reason = format!("standard input has no line for `{label}`");
             return Err(CommandError::failed(&self.action, reason));
@@ -70,7 +70,7 @@ impl Secrets {
         Ok(Secret::new(text.to_owned()))
     }
 
-    /// Reads a new password, twice if it is typed, because it is not visible.
+    /// Reads a new password. A typed password is not visible, so the user must enter it twice.
     pub(crate) fn ask_new(&mut self, label: &str) -> CommandResult<Secret> {
         let first = self.ask(label)?;
         self.confirm(first)
@@ -99,11 +99,11 @@ impl Secrets {
         if io::stdin().is_terminal() {
             write!(io::stderr(), "{label}: ").map_err(|error| CommandError::file(&self.action, &error))?;
         }
-        self.line()
+        self.read_input_line()
     }
 
     /// Reads a token: all of standard input.
-    pub(super) fn token(&mut self) -> CommandResult<String> {
+    pub(super) fn read_token(&mut self) -> CommandResult<String> {
         let mut text = String::new();
         io::stdin()
             .lock()
@@ -122,7 +122,7 @@ impl Secrets {
         Ok(token.to_owned())
     }
 
-    fn line(&self) -> CommandResult<String> {
+    fn read_input_line(&self) -> CommandResult<String> {
         let mut line = String::new();
         io::stdin()
             .lock()

@@ -6,7 +6,7 @@ use jiff::{Span, ToSpan as _, Zoned};
 
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
-/// A time as it was typed, before it is placed in the calendar.
+/// A time as the user typed it, not yet resolved to a date.
 enum TypedTime {
     Exact(Zoned),
     Day(Date),

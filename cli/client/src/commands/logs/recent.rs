@@ -48,7 +48,7 @@ impl LogReader {
     }
 
     /// Reads until a line is ready, or the log is at its end.
-    async fn fill(&mut self, client: &Client) {
+    async fn read_until_line_is_ready(&mut self, client: &Client) {
         while self.ready.is_empty() && !self.is_done {
             match client.instance_log(self.source.instance, self.position, false).await {
                 Ok(chunk) => self.push(&chunk),
@@ -78,11 +78,11 @@ pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lin
     screen.prefixed = sources.len() > 1;
     let mut readers: Vec<_> =
         sources.into_iter().map(|source| LogReader::new(source, LogPosition::LastLines(lines))).collect();
-    stream::iter(&mut readers).for_each_concurrent(CONCURRENT_READS, |reader| reader.fill(&connection.client)).await;
+    stream::iter(&mut readers).for_each_concurrent(CONCURRENT_READS, |reader| reader.read_until_line_is_ready(&connection.client)).await;
 
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;
-        reader.fill(&connection.client).await;
+        reader.read_until_line_is_ready(&connection.client).await;
         if reader.ready.is_empty() {
             screen.close(reader.source.instance);
         }

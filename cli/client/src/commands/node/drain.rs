@@ -10,10 +10,10 @@ use common::node::{NodeState, Role};
 use common::time::Span;
 use tokio::time::Instant;
 
-use super::{suggest_list, view};
+use super::{fetch_node, suggest_list};
 use crate::commands::keep::{UnkeptFiles, unkept_files_on_node};
 use crate::connection::Connection;
-use crate::connection::follow::INTERRUPTED;
+use crate::connection::follow::INTERRUPTED_EXIT_CODE;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::suggestion::with_workspace;
@@ -30,7 +30,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Asks before a drain that leaves files behind, or leaves no node that takes instances. With `yes` or without a
 /// terminal, it only warns, because scripts from before this prompt existed must keep working.
-pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> CommandResult {
+pub(super) async fn confirm_risky_drain(connection: &Connection, node: NodeId, yes: bool) -> CommandResult {
     let action = format!("drain node {node}");
     let nodes = connection.nodes(&action).await?;
     let schedulable = nodes
@@ -68,7 +68,7 @@ pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> 
 pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> CommandResult {
     let action = format!("drain node {node}");
     connection.change(&DRAIN, node, &(), &action).await.map_err(suggest_list)?;
-    let mut node_view = view(connection, node, &action).await?;
+    let mut node_view = fetch_node(connection, node, &action).await?;
     for data in &node_view.data {
         connection.inform(&describe_data(&node_view, data));
     }
@@ -130,7 +130,7 @@ fn interruption(node: NodeId, action: &str) -> CommandError {
         "it was interrupted; the cluster continues to drain the node",
     )
     .next(format!("`pm node drain {node}` shows the progress, and `pm node undrain {node}` cancels it"))
-    .exit_code(INTERRUPTED)
+    .exit_code(INTERRUPTED_EXIT_CODE)
 }
 
 async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {

@@ -5,7 +5,7 @@ use common::id::NodeId;
 use common::size::ByteSize;
 use serde_json::json;
 
-use super::{suggest_list, view};
+use super::{fetch_node, suggest_list};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
@@ -15,7 +15,7 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
     let action = format!("remove node {node}");
     let mut is_confirmed = loses_data;
     if !is_confirmed {
-        let data = view(connection, node, &action).await?.data;
+        let data = fetch_node(connection, node, &action).await?.data;
         if !data.is_empty() {
             let yes_command = format!("pm node remove {node} --lose-data");
             confirm::ask(&only_copies(node, &data), &node.to_string(), &action, &yes_command)?;

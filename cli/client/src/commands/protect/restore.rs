@@ -51,7 +51,7 @@ impl Restore<'_> {
     }
 
     /// True if the restore also brings back data.
-    fn rewinds(&self) -> bool {
+    fn restores_data(&self) -> bool {
         !self.request.no_data && !self.point.services.is_empty()
     }
 
@@ -59,7 +59,7 @@ impl Restore<'_> {
     async fn confirm(&self, action: &str) -> CommandResult {
         let connection = self.connection;
         let id = self.application.id;
-        if self.is_confirmed || !self.rewinds() {
+        if self.is_confirmed || !self.restores_data() {
             return connection.confirm(&RETURN, id, &self.request, action).await.map(drop);
         }
 
@@ -79,7 +79,7 @@ impl Restore<'_> {
     fn describe(&self, undo_point: Option<&ReturnPoint>) -> String {
         let number = self.point.number;
         let name = self.name;
-        if !self.rewinds() {
+        if !self.restores_data() {
             return format!("Restored point {number} of `{name}`. The data has not changed.");
         }
 
@@ -103,7 +103,7 @@ impl Restore<'_> {
         let release = self.point.release.filter(|release| self.application.current != Some(*release));
         let rollback = release.map(|release| format!("`pm rollback {application} --to={release}`"));
         let mut steps: Vec<String> = rollback.into_iter().collect();
-        if self.rewinds() {
+        if self.restores_data() {
             steps.extend(self.point.services.iter().map(|(service, backup)| match backup {
                 Some(number) => format!("`pm service restore {application} {service} --backup={number}`"),
                 None => format!("`pm service restore {application} {service} --to={}`", self.point.at),

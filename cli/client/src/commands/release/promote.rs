@@ -19,14 +19,14 @@ pub(crate) struct PromoteArguments {
     #[arg(value_parser = crate::terminal::value::release)]
     release: VersionNumber,
     /// Its share of the visitors. Below 100%, it is rolled back if it has more errors or is slower. 0% stops it.
-    #[arg(long, value_name = "PERCENT", default_value = "100%", value_parser = percent)]
+    #[arg(long, value_name = "PERCENT", default_value = "100%", value_parser = parse_percent)]
     weight: u32,
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
 }
 
-fn percent(text: &str) -> Result<u32, String> {
+fn parse_percent(text: &str) -> Result<u32, String> {
     text.trim()
         .trim_end_matches(['%', ' '])
         .parse()

@@ -65,7 +65,7 @@ pub(crate) struct ConnectArguments {
 struct ConnectOutput {
     #[serde(flatten)]
     view: RepositoryView,
-    /// The secret that signs its webhooks. It is shown only once.
+    /// The secret that signs the repository's webhooks. It is shown only once.
     hook_secret: Option<String>,
     /// The public part of the key with which the cluster reads the repository.
     public_key: Option<String>,
@@ -79,7 +79,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let credentials = &arguments.credentials;
     let needs_keys = !was_connected || credentials.user.is_some() || credentials.key.is_some();
     let generated =
-        if needs_keys { keys::make(credentials, name, &arguments.address, &action)? } else { GeneratedKeys::default() };
+        if needs_keys { keys::obtain_credentials(credentials, name, &arguments.address, &action)? } else { GeneratedKeys::default() };
     let hook_secret = if was_connected { None } else { Some(random_text()?) };
 
     let request = ConnectRepository {

@@ -40,7 +40,7 @@ pub(super) struct GeneratedKeys {
 }
 
 /// Gets the credentials that an address needs.
-pub(super) fn make(
+pub(super) fn obtain_credentials(
     arguments: &KeyArguments,
     application: &ApplicationName,
     url: &str,

@@ -27,10 +27,10 @@ pub(crate) enum MaintenanceVerb {
         #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = network)]
         allow: Vec<Network>,
         /// Let each request wait this long for the maintenance to end, such as 30s.
-        #[arg(long, value_name = "TIME", value_parser = span)]
+        #[arg(long, value_name = "TIME", value_parser = parse_span)]
         hold: Option<Span>,
         /// When clients should try again [default: 5m].
-        #[arg(long, value_name = "TIME", value_parser = span)]
+        #[arg(long, value_name = "TIME", value_parser = parse_span)]
         retry_after: Option<Span>,
     },
     /// Forward requests again, including those that are being held.
@@ -45,7 +45,7 @@ pub(crate) enum MaintenanceVerb {
     },
 }
 
-fn span(text: &str) -> Result<Span, String> {
+fn parse_span(text: &str) -> Result<Span, String> {
     quantity::span(text.trim()).ok_or_else(|| format!("`{text}` is not a length of time, such as 30s or 5m"))
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct BackupArguments {
     #[arg(long, conflicts_with_all = ["service", "every", "delete", "download", "adopt"])]
     all: bool,
     /// Make a backup at this interval, such as 6h or 1d; or `off`. A bare number is hours.
-    #[arg(long, value_name = "TIME", value_parser = hours)]
+    #[arg(long, value_name = "TIME", value_parser = parse_hours)]
     every: Option<u32>,
     /// Keep so many of the newest backups [default: as before, or 7].
     #[arg(long, value_name = "COUNT", value_parser = value::count, requires = "every")]
@@ -48,7 +48,7 @@ pub(crate) struct BackupArguments {
 /// The default number of backups that are kept.
 const DEFAULT_KEEP: u32 = 7;
 
-fn hours(text: &str) -> Result<u32, String> {
+fn parse_hours(text: &str) -> Result<u32, String> {
     const HOUR_MS: u64 = 3_600_000;
     let hours = match text.parse() {
         Ok(value::Time(span)) if span.0 % HOUR_MS == 0 => u32::try_from(span.0 / HOUR_MS).ok(),
@@ -75,7 +75,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         let current_keep = service.plan.map_or(DEFAULT_KEEP, |plan| plan.keep);
         let keep = arguments.keep.unwrap_or(current_keep);
         let plan = (hours > 0).then_some(BackupPlan { hours, keep });
-        return schedule(connection, application.id, service.name, plan).await;
+        return set_backup_schedule(connection, application.id, service.name, plan).await;
     }
     if let Some(number) = arguments.delete {
         let backup = (application.id, service.name.clone(), number);
@@ -105,7 +105,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
     connection.print(&created, |_| describe_newest(&service))
 }
 
-async fn schedule(
+async fn set_backup_schedule(
     connection: &Connection,
     application: ApplicationId,
     service: ServiceName,

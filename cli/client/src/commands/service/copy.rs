@@ -57,7 +57,7 @@ pub(super) async fn find(
 }
 
 /// Opens the shell of a service, or of a copy.
-pub(super) async fn shell(connection: &Connection, target: &ServiceTarget) -> CommandResult {
+pub(super) async fn open_shell(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let is_named = |name: &ServiceName| target.service.as_ref() == Some(name);
     let is_service = application.services.iter().any(|service| is_named(&service.name));

@@ -42,7 +42,7 @@ pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>)
         .collect();
     applications.retain(|application| !application.services.is_empty() && !servers.contains(&application.name));
 
-    let sizes = join_all(applications.iter().map(|application| sizes(connection, application))).await;
+    let sizes = join_all(applications.iter().map(|application| fetch_sizes(connection, application))).await;
     connection.print(&applications, |applications| {
         if applications.is_empty() {
             return "There are no services; manifests ask for them under `services`.".to_owned();
@@ -55,7 +55,7 @@ pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>)
     })
 }
 
-async fn sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
+async fn fetch_sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
     // The sizes are only an addition, and older pacemakers do not report them, so a failure is ignored.
     let sizes = connection.client.get(&SIZES, application.id, &NoQuery {}).await.unwrap_or_default();
     sizes.into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect()
@@ -101,7 +101,7 @@ struct ServiceOutput {
 pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let action = format!("show a service of `{}`", target.application);
     let application = connection.application(&target.application).await?;
-    let sizes = sizes(connection, &application).await;
+    let sizes = fetch_sizes(connection, &application).await;
 
     let services = application.services.iter();
     let with_data = services.clone().filter(|service| service.plugin.as_str() != PARAMETERS);

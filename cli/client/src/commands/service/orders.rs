@@ -94,7 +94,7 @@ pub(crate) async fn follow(
     accepted: OrderAccepted,
     action: &str,
 ) -> CommandResult<ServiceView> {
-    // The result may appear on another service: that of the managed server.
+    // The result may appear on the managed server's service instead.
     let names = accepted.at.as_ref().map_or(names, |origin| ServiceRef::new(origin.application, &origin.service));
     let has_ended = |service: &ServiceView| service.ended.as_ref().is_some_and(|ended| ended.order >= accepted.order);
 

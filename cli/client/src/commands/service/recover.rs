@@ -17,7 +17,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::local;
 
 /// The word for the latest time that can be recovered.
-const LATEST: &str = "latest";
+const LATEST_KEYWORD: &str = "latest";
 /// The time between two requests for the state of a recovery.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -37,7 +37,7 @@ pub(super) async fn parse_recoverable_time(
     };
 
     let to = match text {
-        LATEST => archive.latest.unwrap_or(last_window.until),
+        LATEST_KEYWORD => archive.latest.unwrap_or(last_window.until),
         _ => parse(text, &Zoned::now()).map_err(|reason| CommandError::usage(&action, reason))?,
     };
     if !archive.windows.iter().any(|window| window.contains(to)) {
@@ -149,7 +149,7 @@ fn parse_without_offset(text: &str, now: &Zoned) -> Result<jiff::Timestamp, Stri
     };
     let Some(civil) = civil else {
         return Err(format!(
-            "`{text}` is not a time: write `14:05`, `2026-12-25 14:05:30`, `2026-12-25T13:05:30Z` or `{LATEST}`"
+            "`{text}` is not a time: write `14:05`, `2026-12-25 14:05:30`, `2026-12-25T13:05:30Z` or `{LATEST_KEYWORD}`"
         ));
     };
 

@@ -65,7 +65,7 @@ pub(crate) struct RestoreArguments {
     pub(super) yes: bool,
 }
 
-/// Chooses the data and where it goes, asks for confirmation, and restores it.
+/// Chooses the data and the destination, asks for confirmation, and runs the restore.
 pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let action = format!("restore a service of `{}`", arguments.target.application);
     let RestoreArguments { target, backup, file, to, into, swap, all, .. } = arguments;
@@ -124,7 +124,7 @@ struct ChosenData {
     copy: Option<ServiceName>,
 }
 
-/// The service that the data comes from, and which of its data to restore: that of the time in `--to`, or a backup.
+/// Chooses the source service and the data to restore: a backup, or the state at the time in `--to`.
 async fn choose_data(
     connection: &Connection,
     arguments: &RestoreArguments,

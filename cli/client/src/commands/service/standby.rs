@@ -49,7 +49,7 @@ impl StandbyProgress {
     }
 }
 
-/// Adds a standby and waits until it has a copy, or removes it.
+/// Adds or removes a standby. Waits until a new standby has a copy of the data.
 pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off } = arguments;
     let action = format!("{} a standby for `{}`", if *off { "remove" } else { "add" }, target.application);

@@ -29,7 +29,7 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
     let action = format!("let a standby of `{}` take over", target.application);
     let application = connection.application(&target.application).await?;
 
-    let mut services = waiting(&application);
+    let mut services = databases_awaiting_takeover(&application);
     if target.service.is_some() || services.is_empty() {
         // If the standby cannot take over, the cluster says why. Prefer a standby that has a problem.
         let likely_service = application
@@ -76,7 +76,7 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
 }
 
 /// The databases that wait for a takeover, which the application needs to start, and then one directory for all.
-fn waiting(application: &ApplicationView) -> Vec<ServiceView> {
+fn databases_awaiting_takeover(application: &ApplicationView) -> Vec<ServiceView> {
     let (mut databases, directories): (Vec<_>, Vec<_>) = application
         .services
         .iter()

@@ -34,9 +34,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Pieces of input that wait to be sent.
 const QUEUED_CHUNKS: usize = 4;
 
-/// The first lines of dumps that begin with a table: those of `mysqldump`, also without comments, of phpMyAdmin, and
-/// our own.
-const DUMPS: [&str; 7] = [
+/// The first lines of dumps that begin with a table, as written by `mysqldump` (with or without comments), phpMyAdmin
+/// and `pm`.
+const DUMP_FIRST_LINES: [&str; 7] = [
     "-- MariaDB dump ",
     "-- MySQL dump ",
     "-- phpMyAdmin SQL Dump",
@@ -142,7 +142,7 @@ pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> C
     Ok(())
 }
 
-/// Loads a dump into a new database, then moves its tables into the live one.
+/// Loads a dump into a new database, then moves the tables into the live database.
 async fn import_staged(
     connection: &Connection,
     target: &ServiceTarget,
@@ -197,7 +197,7 @@ fn is_dump(head: &[u8]) -> bool {
     let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
-    DUMPS.iter().any(|prefix| text.starts_with(prefix)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
+    DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.

@@ -10,14 +10,14 @@ use crate::commands::run::RawMode;
 use crate::error::{CommandError, CommandResult};
 
 /// The time between two refreshes.
-const INTERVAL: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The keys that quit: `q`, Ctrl-C and Ctrl-D, as a terminal in raw mode sends them.
 const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];
 
 /// Switches to the terminal's alternate screen and back.
-const ENTER: &str = "\x1b[?1049h\x1b[?25l";
-const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
+const ENTER_ALTERNATE_SCREEN: &str = "\x1b[?1049h\x1b[?25l";
+const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?25h\x1b[?1049l";
 
 /// The terminal. Dropping this restores it.
 pub(super) struct Screen {
@@ -39,7 +39,7 @@ impl Screen {
 
         let raw = RawMode::enable();
         // If the terminal cannot be written to, `show` reports that.
-        write(ENTER).unwrap_or_default();
+        write(ENTER_ALTERNATE_SCREEN).unwrap_or_default();
         Self { keys, _raw: raw }
     }
 
@@ -70,14 +70,14 @@ impl Screen {
                 _ = tokio::signal::ctrl_c() => {}
             }
         };
-        timeout(INTERVAL, quit).await.is_ok()
+        timeout(REFRESH_INTERVAL, quit).await.is_ok()
     }
 }
 
 impl Drop for Screen {
     fn drop(&mut self) {
         // A destructor cannot return the error.
-        write(LEAVE).unwrap_or_default();
+        write(LEAVE_ALTERNATE_SCREEN).unwrap_or_default();
     }
 }
 

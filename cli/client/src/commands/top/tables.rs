@@ -11,7 +11,7 @@ use crate::commands::status::optional;
 use crate::terminal::output::table;
 
 /// The columns of every table.
-const METRICS: [&str; 7] = ["REQUESTS/S", "ERRORS/S", "P95", "IN/S", "OUT/S", "MEMORY", "CPU"];
+const METRIC_COLUMNS: [&str; 7] = ["REQUESTS/S", "ERRORS/S", "P95", "IN/S", "OUT/S", "MEMORY", "CPU"];
 
 pub(super) fn applications(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
@@ -19,7 +19,7 @@ pub(super) fn applications(statistics: &Statistics) -> String {
         return format!("{empty_text}{}", silent_notice(&statistics.silent));
     }
 
-    let header = [&["APPLICATION", "WORKSPACE"], &METRICS[..]].concat();
+    let header = [&["APPLICATION", "WORKSPACE"], &METRIC_COLUMNS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![series.name.to_string(), series.workspace.to_string()];
         [names, metric_cells(point, statistics.step)].concat()
@@ -32,7 +32,7 @@ pub(super) fn instances(statistics: &Statistics) -> String {
         return format!("No instances.\n{}", silent_notice(&statistics.silent));
     }
 
-    let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &METRICS[..]].concat();
+    let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &METRIC_COLUMNS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![
             optional(series.instance.as_ref()),

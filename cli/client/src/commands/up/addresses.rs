@@ -76,7 +76,7 @@ fn ask(private_address: IpAddr) -> CommandResult<IpAddr> {
     }
 }
 
-/// Records the addresses of nodes that have none, or were given some. The others keep theirs.
+/// Records the public addresses of nodes. Existing addresses are only replaced if `--public-address` is given.
 pub(super) async fn record(
     connection: &Connection,
     servers: &mut [Server<'_>],

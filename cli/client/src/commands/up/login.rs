@@ -85,7 +85,7 @@ impl<'a> FirstPacemaker<'a> {
     }
 }
 
-/// Revokes the token of a restore, and those of its interrupted runs.
+/// Revokes the token of a restore, and the tokens left by interrupted runs.
 pub(super) async fn revoke_restore_tokens(login: &Connection) -> CommandResult {
     let action = "revoke the token of the restore";
     for token in login.get(&tokens::LIST, (), action).await? {

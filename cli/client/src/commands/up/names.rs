@@ -26,7 +26,7 @@ pub(super) enum AuthorityName {
 }
 
 /// The given domain, or else the server's address under the wildcard DNS service.
-pub(super) fn hostname(server: &Server<'_>, arguments: &UpArguments) -> CommandResult<HostPattern> {
+pub(super) fn choose_hostname(server: &Server<'_>, arguments: &UpArguments) -> CommandResult<HostPattern> {
     hostname_under(arguments.wildcard_dns.as_str(), server, arguments)
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn configure(
         }
     }
 
-    let authority = certificates(connection).await?.authority;
+    let authority = fetch_certificates(connection).await?.authority;
     // `None` without an authority, and `Some(None)` for the cluster's own.
     let directory = authority.as_ref().map(|authority| authority.directory.as_deref());
     let applications = client.applications(None, None).await.map_err(connection.failed(ACTION))?;
@@ -103,7 +103,7 @@ pub(super) async fn escape_quota(
     };
 
     let name = format!("{API_LABEL}.{current}");
-    let mut missing = certificates(connection).await?.missing.into_iter();
+    let mut missing = fetch_certificates(connection).await?.missing.into_iter();
     let applications = connection.client.applications(None, None).await;
     if arguments.domain.is_some()
         || service_of(current, arguments) != Some(DEFAULT_SERVICE)
@@ -146,6 +146,6 @@ async fn set_authority(connection: &Connection, first: &Server<'_>, arguments: &
     connection.change(&SET_AUTHORITY, (), &request, SET_AUTHORITY.action).await
 }
 
-pub(super) async fn certificates(connection: &Connection) -> CommandResult<CertificatesView> {
+pub(super) async fn fetch_certificates(connection: &Connection) -> CommandResult<CertificatesView> {
     connection.get(&LIST, (), LIST.action).await
 }

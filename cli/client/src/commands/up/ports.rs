@@ -95,7 +95,7 @@ pub(super) async fn check_between(
 }
 
 /// Prints what visitors need before they can reach each server.
-pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Progress) {
+pub(super) async fn print_advice(servers: &[Server<'_>], hostname: &str, progress: &Progress) {
     for server in servers {
         let Some(node) = &server.facts.node else {
             continue;

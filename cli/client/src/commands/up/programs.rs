@@ -19,7 +19,7 @@ pub(super) const NAME_THE_RELEASE: &str =
     "set PM_DOWNLOAD_URL to the URL or the directory with the files of this release";
 /// This program, even if its file is replaced in the meantime.
 const CURRENT_EXE: &str = "/proc/self/exe";
-const CHECKSUMS: &str = "SHA256SUMS";
+const CHECKSUMS_FILE: &str = "SHA256SUMS";
 /// The largest download, which is kept in memory: eight times the size of a released program.
 const DOWNLOAD_MAX_BYTES: usize = 1 << 30;
 /// The longest download: enough for a line with half a megabit per second.
@@ -36,7 +36,7 @@ pub(super) struct ServerPrograms {
 
 /// The `pm` for one architecture.
 pub(super) struct ServerProgram {
-    /// Its URL or path.
+    /// The program's URL or path.
     location: String,
     pub(super) digest: Digest,
     bytes: OnceCell<Vec<u8>>,
@@ -82,7 +82,7 @@ impl ServerPrograms {
     }
 
     async fn checksum(&self, name: &str) -> CommandResult<Digest> {
-        let location = format!("{}/{CHECKSUMS}", self.release);
+        let location = format!("{}/{CHECKSUMS_FILE}", self.release);
         let digest = String::from_utf8_lossy(&read(&location).await?).lines().find_map(|line| {
             let digest = line.strip_suffix(name)?.trim_end_matches([' ', '*']);
             digest.parse().ok()
@@ -169,7 +169,7 @@ mod tests {
             fs::write(directory.path().join(&name), architecture).unwrap();
             format!("{}  {name}\n", Digest::of(architecture.as_bytes()))
         });
-        fs::write(directory.path().join(CHECKSUMS), lines.concat()).unwrap();
+        fs::write(directory.path().join(CHECKSUMS_FILE), lines.concat()).unwrap();
         let programs = ServerPrograms::at(directory.path().to_str().unwrap());
         (directory, programs)
     }

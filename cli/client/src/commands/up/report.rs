@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::addresses::resolve;
-use super::names::{self, certificates, escape_quota};
+use super::names::{self, fetch_certificates, escape_quota};
 use super::quota::{RETRY_LIMIT, is_exhausted};
 use super::server::Server;
 use super::{ACTION, POLL_INTERVAL, UpArguments};
@@ -60,7 +60,7 @@ pub(super) async fn print(
     hostname: &str,
     arguments: &UpArguments,
 ) -> CommandResult {
-    let checks = check::findings(connection, &arguments.check).await?;
+    let checks = check::run_checks(connection, &arguments.check).await?;
     let node = first.facts.node.as_ref();
     let ports =
         RouterPorts { http: node.map_or(80, |node| node.http_port), https: node.and_then(|node| node.https_port) };
@@ -77,7 +77,7 @@ pub(super) async fn print(
     }
     let HttpsState { has_certificate, description: mut https } = https;
 
-    let reached = reach(first, &name, ports.http).await;
+    let reached = check_router_is_reachable(first, &name, ports.http).await;
     if has_certificate && reached.is_err() {
         "has a certificate, and will work when HTTP does".clone_into(&mut https);
     }
@@ -159,7 +159,7 @@ async fn advice(first: &Server<'_>, nodes: &[Node], hostname: &str, arguments: &
     if is_generated
         && !targets.is_empty()
         && !targets.iter().any(|target| addresses.contains(&target))
-        && let Ok(new) = names::hostname(first, arguments)
+        && let Ok(new) = names::choose_hostname(first, arguments)
     {
         advice.push(format!(
             "The names under {hostname} lead to no live router: `pm cluster hostname {new}` moves them to {first}."
@@ -196,7 +196,7 @@ async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<Ht
     connection.progress.spin("waiting for the first certificate …");
 
     let (has_certificate, description) = loop {
-        let view = certificates(connection).await?;
+        let view = fetch_certificates(connection).await?;
         // `None` without an authority, and `Some(None)` for the cluster's own.
         let directory = view.authority.as_ref().map(|authority| authority.directory.as_deref());
         let missing =
@@ -238,7 +238,7 @@ async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<Ht
 }
 
 /// Requests a page from a router, as a visitor would. An error is a sentence about HTTP.
-async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String> {
+async fn check_router_is_reachable(server: &Server<'_>, name: &str, port: u16) -> Result<(), String> {
     if resolve(name).await.is_empty() {
         return Err(format!("needs the DNS: {name} has no address from here"));
     }

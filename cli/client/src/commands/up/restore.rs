@@ -42,7 +42,7 @@ impl Restore {
     /// Checks the whole backup before any server is touched.
     pub(super) async fn open(path: &Path) -> CommandResult<Self> {
         let instead = "install pm on the new server or on another Linux machine, and run `pm up --restore` there";
-        let open_backup = (program::server(ACTION, instead)?.backup_source)(path)?;
+        let open_backup = (program::require_server_parts(ACTION, instead)?.backup_source)(path)?;
         let backup = open_backup(None).await?;
         Ok(Self { open_backup, backup })
     }

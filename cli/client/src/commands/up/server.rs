@@ -21,7 +21,7 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
-const ENVIRONMENT: &str = "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const CLEAN_ENVIRONMENT_COMMAND: &str = "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
 
@@ -198,9 +198,9 @@ impl Shell<'_> {
         settings.lines().find_map(|line| Some(line.strip_prefix("hostname ")?.to_owned()))
     }
 
-    /// Runs a script, and returns its output. Its errors, and those of `ssh` and `sudo`, go straight to the user.
+    /// Runs a script, and returns its output. Errors from the script, `ssh` and `sudo` go straight to the user.
     fn run(&self, script: &str, mut input: impl Read, action: &str) -> CommandResult<String> {
-        let line = format!("{}{ENVIRONMENT} sh -c {}", self.sudo, quoted(script));
+        let line = format!("{}{CLEAN_ENVIRONMENT_COMMAND} sh -c {}", self.sudo, quoted(script));
         let mut command = match &self.destination {
             Some(destination) => self.ssh(&[], destination),
             None => Command::new("sh"),

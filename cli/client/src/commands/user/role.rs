@@ -9,7 +9,7 @@ use common::user::{UserName, UserNameError};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 
-/// What each role may do.
+/// The help text that lists the rights of each role.
 pub(super) const ROLES_HELP: &str = "\
 Roles, each with the rights of those above it:
   viewer     see states, logs and explanations
@@ -27,7 +27,7 @@ pub(crate) struct RoleArguments {
     #[arg(value_name = "NAME|group:NAME")]
     whose: RoleSubject,
     /// The role: `viewer`, `developer`, `operator` or `admin`; `none` takes it away.
-    #[arg(value_parser = role)]
+    #[arg(value_parser = parse_role)]
     role: RoleArgument,
     /// Only for this application, in the workspace that `--workspace` names.
     #[arg(long, value_name = "APP", conflicts_with = "within")]
@@ -60,7 +60,7 @@ impl std::str::FromStr for RoleSubject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RoleArgument(pub(crate) Option<UserRole>);
 
-fn role(text: &str) -> Result<RoleArgument, String> {
+fn parse_role(text: &str) -> Result<RoleArgument, String> {
     if text.eq_ignore_ascii_case("none") {
         return Ok(RoleArgument(None));
     }

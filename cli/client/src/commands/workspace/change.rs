@@ -22,7 +22,7 @@ pub(crate) struct SetArguments {
     /// The workspace's stub.
     pub(super) stub: WorkspaceStub,
     /// A variable for all its applications, or removes one without a value; may be repeated.
-    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
+    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
     variables: Vec<(VariableName, String)>,
     /// A secret for all its applications, from the terminal or standard input; `--env NAME=` removes it; may be
     /// repeated.
@@ -43,10 +43,10 @@ pub(crate) struct SetArguments {
     )]
     domains: Option<bool>,
     /// The time without requests after which instances sleep, such as 6h, or `never`.
-    #[arg(long, value_name = "TIME", value_parser = period)]
+    #[arg(long, value_name = "TIME", value_parser = parse_period)]
     sleep: Option<Period>,
     /// The time after its last release at which an application is deleted, such as 30d, or `never`.
-    #[arg(long, value_name = "TIME", value_parser = period)]
+    #[arg(long, value_name = "TIME", value_parser = parse_period)]
     expire: Option<Period>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct SetArguments {
 #[derive(Clone, Copy, Debug)]
 struct Period(Option<Span>);
 
-fn period(text: &str) -> Result<Period, String> {
+fn parse_period(text: &str) -> Result<Period, String> {
     let text = text.trim().to_ascii_lowercase();
     if ["never", "none"].contains(&text.as_str()) {
         return Ok(Period(None));
@@ -64,7 +64,7 @@ fn period(text: &str) -> Result<Period, String> {
     Ok(Period(Some(span)))
 }
 
-fn variable(text: &str) -> Result<(VariableName, String), String> {
+fn parse_variable(text: &str) -> Result<(VariableName, String), String> {
     let (name, value) = value::pair(text)?;
     Ok((name.parse().map_err(|error| format!("`{name}` {error}"))?, value))
 }

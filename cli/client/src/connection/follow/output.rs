@@ -1,4 +1,4 @@
-//! Prints the output of a job, and that of its parts.
+//! Prints the output of a job and its parts.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -38,7 +38,7 @@ impl<'a> JobOutput<'a> {
     }
 
     /// Prints the rest of the output once the job has ended.
-    pub(super) async fn rest(&self) {
+    pub(super) async fn print_remaining(&self) {
         let outcome = loop {
             match self.read_chunk(false).await {
                 Ok(false) => {}
@@ -127,9 +127,9 @@ impl<'a> Parts<'a> {
     }
 
     /// Prints the rest once the job has ended.
-    pub(super) async fn rest(&self) {
+    pub(super) async fn print_remaining(&self) {
         for output in self.outputs.take() {
-            output.rest().await;
+            output.print_remaining().await;
         }
     }
 }

@@ -4,11 +4,11 @@ use common::job::{Job, JobKind, JobState, Step, StepName};
 
 /// Consecutive steps that share a line of output.
 pub(super) struct Phase {
-    /// All of its steps combined into one step, with the name of the first.
+    /// All steps of the phase combined into one step, which is named after the first step.
     pub(super) step: Step,
-    /// Its title while it runs.
+    /// The title while the phase runs.
     pub(super) activity: &'static str,
-    /// Its title after it has succeeded.
+    /// The title after the phase has succeeded.
     result: &'static str,
 }
 

@@ -11,22 +11,22 @@ use super::{Source, create_temp_dir, without_password};
 use crate::error::{CommandError, CommandResult, code};
 
 /// The time limit for a download.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The endings of YAML files.
-const ENDINGS: [&str; 2] = [".yaml", ".yml"];
+const YAML_ENDINGS: [&str; 2] = [".yaml", ".yml"];
 
 /// The name of a YAML file without its ending; none for other paths and addresses.
 pub(super) fn stem(location: &str) -> Option<&str> {
     let name = location.rsplit('/').next()?;
-    ENDINGS.iter().find_map(|ending| name.strip_suffix(ending))
+    YAML_ENDINGS.iter().find_map(|ending| name.strip_suffix(ending))
 }
 
 impl Source {
     /// Copies a compose file into a directory with its name.
     pub(super) fn from_compose_file(path: &Path) -> CommandResult<Option<Self>> {
         let location = path.to_string_lossy();
-        // A file with a usual name belongs to its directory, which has its `.env` and what it mounts.
+        // A Compose file with a standard name belongs to its directory, which contains `.env` and the mounted files.
         if stem(&location).is_none() || !path.is_file() || is_usual(&location) {
             return Ok(None);
         }
@@ -45,7 +45,7 @@ impl Source {
     pub(super) fn download_compose_file(url: &str) -> CommandResult<Self> {
         let action = format!("download {}", without_password(url));
         let download = async {
-            let client = node::http::following_redirects().timeout(TIMEOUT).build()?;
+            let client = node::http::following_redirects().timeout(DOWNLOAD_TIMEOUT).build()?;
             let mut response = client.get(url).send().await?.error_for_status()?;
             let mut bytes = Vec::new();
             while let Some(chunk) = response.chunk().await?

@@ -12,10 +12,10 @@ use crate::error::{CommandError, CommandResult};
 use crate::projects::temporary::TemporaryDirectory;
 
 /// The variables with the name and the password.
-const USER: &str = "PM_GIT_USER";
-const PASSWORD: &str = "PM_GIT_PASSWORD";
+const USER_VARIABLE: &str = "PM_GIT_USER";
+const PASSWORD_VARIABLE: &str = "PM_GIT_PASSWORD";
 /// A shell command that gives both to git. The shell does not interpret the values of the variables.
-const HELPER: &str = r#"!f() { printf 'username=%s\npassword=%s\n' "$PM_GIT_USER" "$PM_GIT_PASSWORD"; }; f"#;
+const CREDENTIAL_HELPER: &str = r#"!f() { printf 'username=%s\npassword=%s\n' "$PM_GIT_USER" "$PM_GIT_PASSWORD"; }; f"#;
 
 /// The credentials for one repository. By default there are none, and the user's own configuration of git applies.
 #[derive(Debug, Default)]
@@ -38,12 +38,12 @@ impl Credentials {
             // Some forges only check the token, but all of them need a name.
             let user = keys.user.as_deref().unwrap_or("git");
             variables.extend([
-                (USER, user.into()),
-                (PASSWORD, password.reveal().into()),
+                (USER_VARIABLE, user.into()),
+                (PASSWORD_VARIABLE, password.reveal().into()),
                 ("GIT_CONFIG_COUNT", "1".into()),
                 // Limited to this host, because submodules may be on anyone's server.
                 ("GIT_CONFIG_KEY_0", format!("credential.{}.helper", host_of(address)).into()),
-                ("GIT_CONFIG_VALUE_0", HELPER.into()),
+                ("GIT_CONFIG_VALUE_0", CREDENTIAL_HELPER.into()),
             ]);
         }
 

@@ -9,13 +9,13 @@ use common::id::ApplicationName;
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::size::ByteSize;
 
-use super::{Source, create_temp_dir, unpacked};
+use super::{Source, create_temp_dir, unpack_archive};
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
 
 const ACTION: &str = "read an archive from standard input";
 /// The offsets and signatures of tar, zip, gzip, bzip2, xz and zstd.
-const SIGNATURES: [(usize, &[u8]); 6] =
+const ARCHIVE_SIGNATURES: [(usize, &[u8]); 6] =
     [(257, b"ustar"), (0, b"PK\x03\x04"), (0, b"\x1f\x8b"), (0, b"BZh"), (0, b"\xfd7zXZ"), (0, b"\x28\xb5\x2f\xfd")];
 
 impl Source {
@@ -47,7 +47,7 @@ impl Source {
             return Err(CommandError::usage(ACTION, "there is none").next("send the project: git archive HEAD | ssh …"));
         }
 
-        if SIGNATURES.iter().any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes)) {
+        if ARCHIVE_SIGNATURES.iter().any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes)) {
             let source = Self::unpack_stream(name, head.as_slice().chain(input))?;
             if let Some(fetched) = &source.fetched {
                 let root = fetched.path().join(name).canonicalize().map_err(failed)?;
@@ -77,7 +77,7 @@ impl Source {
             let reason = format!("it is larger than {}, the limit of a source", ByteSize(SOURCE_MAX_BYTES));
             return Err(CommandError::new(code::FILE, ACTION, reason));
         }
-        unpacked(&path, ending, &unpack)
+        unpack_archive(&path, ending, &unpack)
     }
 }
 

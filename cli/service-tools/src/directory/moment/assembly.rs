@@ -15,7 +15,7 @@ use rustix::fs::{
 use super::{Block, Entry};
 
 /// The permissions of a file until it has a name.
-const WRITABLE: u32 = 0o600;
+const WRITABLE_MODE: u32 = 0o600;
 
 /// The files of a copy, by number.
 pub(super) struct Assembly {
@@ -122,7 +122,7 @@ impl Assembly {
         options.write(true).create(true).truncate(false);
         match options.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                fs::set_permissions(&path, Permissions::from_mode(WRITABLE))?;
+                fs::set_permissions(&path, Permissions::from_mode(WRITABLE_MODE))?;
                 options.open(&path)
             }
             opened => opened,

@@ -22,13 +22,13 @@ use super::stream::{CopyHead, Message, new_id, read, replace_file, write, write_
 use super::{BLOCK_BYTES, Entry};
 use crate::directory::kept::sync;
 
-const FILES: &str = "files";
-const INDEX: &str = "index";
-const ARRIVING: &str = "changes.partial";
-const CHANGES: &str = "changes";
-const PARTIAL_TREE: &str = "tree.partial";
-const TREE: &str = "tree";
-const INSTALLED: &str = "installed";
+const FILES_DIRECTORY: &str = "files";
+const INDEX_FILE: &str = "index";
+const PARTIAL_CHANGES_FILE: &str = "changes.partial";
+const CHANGES_FILE: &str = "changes";
+const PARTIAL_TREE_DIRECTORY: &str = "tree.partial";
+const TREE_DIRECTORY: &str = "tree";
+const INSTALLED_DIRECTORY: &str = "installed";
 /// The ID of the copy in `tree` or `installed`.
 const TREE_ID: &str = "tree.id";
 
@@ -44,7 +44,7 @@ impl StoredCopy {
         let copy = Self { root: root.to_owned(), directory: File::open(root)? };
         // A process whose leader was lost may take a moment to end.
         copy.directory.lock()?;
-        if copy.has(CHANGES) {
+        if copy.has(CHANGES_FILE) {
             copy.apply_changes()?;
         }
         Ok(copy)
@@ -57,15 +57,15 @@ impl StoredCopy {
 
     /// Receives a newer copy. If that fails, the present copy stays.
     pub(in crate::directory) fn receive(&self, input: impl BufRead, output: impl Write) -> io::Result<()> {
-        remove_if_present(&self.path(PARTIAL_TREE))?;
+        remove_if_present(&self.path(PARTIAL_TREE_DIRECTORY))?;
         self.drop_arrivals()?;
 
         match self.receive_changes(input, output) {
             Ok(true) => {
-                self.rename(ARRIVING, CHANGES)?;
+                self.rename(PARTIAL_CHANGES_FILE, CHANGES_FILE)?;
                 self.apply_changes()
             }
-            Ok(false) => fs::remove_file(self.path(ARRIVING)),
+            Ok(false) => fs::remove_file(self.path(PARTIAL_CHANGES_FILE)),
             Err(error) => self.drop_arrivals().and(Err(error)),
         }
     }
@@ -73,11 +73,11 @@ impl StoredCopy {
     /// Writes the changes to the disk. Returns false if there are none.
     fn receive_changes(&self, mut input: impl BufRead, mut output: impl Write) -> io::Result<bool> {
         let base = self.read_index(read::<CopyHead>)?;
-        let mut changes = BufWriter::new(File::create(self.path(ARRIVING))?);
+        let mut changes = BufWriter::new(File::create(self.path(PARTIAL_CHANGES_FILE))?);
         // After a power cut, this name must show that there may be new files.
         self.directory.sync_all()?;
 
-        let files = self.files()?;
+        let files = self.open_assembly()?;
         let mut bytes = Vec::new();
         writeln!(output, "{}", serde_json::to_string(&base)?)?;
 
@@ -102,7 +102,7 @@ impl StoredCopy {
                 Message::Unchanged => return Ok(false),
                 end @ Message::End(_) => {
                     write(&mut changes, &end)?;
-                    // Files may grow by the size of the changes when those are applied.
+                    // Applying the changes may grow the files by the size of the changes.
                     check_room(&self.root, changes.into_inner()?.metadata()?.len())?;
                     // The input only ends if the sender has succeeded, which includes flushing its own disk.
                     input.read_to_end(&mut bytes)?;
@@ -116,10 +116,10 @@ impl StoredCopy {
 
     /// Deletes what a copy that was never completed has left.
     fn drop_arrivals(&self) -> io::Result<()> {
-        if self.has(ARRIVING) {
-            self.files()?.retain(&self.entries()?)?;
+        if self.has(PARTIAL_CHANGES_FILE) {
+            self.open_assembly()?.retain(&self.read_entries()?)?;
             sync(&self.root)?;
-            fs::remove_file(self.path(ARRIVING))?;
+            fs::remove_file(self.path(PARTIAL_CHANGES_FILE))?;
         }
         Ok(())
     }
@@ -127,12 +127,12 @@ impl StoredCopy {
     /// Makes the complete changes part of the copy. This can be repeated safely.
     fn apply_changes(&self) -> io::Result<()> {
         // Until now, an installed copy that the cluster never used was the last complete one.
-        remove_if_present(&self.path(INSTALLED))?;
+        remove_if_present(&self.path(INSTALLED_DIRECTORY))?;
 
         let mut names: BTreeMap<PathBuf, Entry> =
-            self.entries()?.into_iter().map(|entry| (PathBuf::from(&entry.path), entry)).collect();
-        let mut changes = BufReader::new(File::open(self.path(CHANGES))?);
-        let files = self.files()?;
+            self.read_entries()?.into_iter().map(|entry| (PathBuf::from(&entry.path), entry)).collect();
+        let mut changes = BufReader::new(File::open(self.path(CHANGES_FILE))?);
+        let files = self.open_assembly()?;
         let mut changed_files = HashSet::new();
         let mut bytes = Vec::new();
 
@@ -159,35 +159,36 @@ impl StoredCopy {
         files.set_sizes(entries.iter().filter(|entry| changed_files.contains(&entry.file)))?;
         files.retain(&entries)?;
 
-        replace_file(&self.path(INDEX), |file| write(file, &head).and_then(|()| write(file, &entries)))?;
+        replace_file(&self.path(INDEX_FILE), |file| write(file, &head).and_then(|()| write(file, &entries)))?;
         sync(&self.root)?;
-        fs::remove_file(self.path(CHANGES))?;
+        fs::remove_file(self.path(CHANGES_FILE))?;
         self.directory.sync_all()
     }
 
     /// True if the copy has its names, and is not installed completely.
     pub(in crate::directory) fn has_tree(&self) -> bool {
-        self.has(TREE)
+        self.has(TREE_DIRECTORY)
     }
 
-    /// Gives the copy its names, unless it has them, and returns their directory. None if it is installed.
+    /// Links the copy's files into a directory tree if necessary, and returns the tree's path. Returns `None` if the
+    /// copy is already installed.
     pub(in crate::directory) fn tree(&self) -> io::Result<Option<PathBuf>> {
-        if !self.has(TREE) && !self.has(INSTALLED) {
-            if !self.has(INDEX) {
+        if !self.has(TREE_DIRECTORY) && !self.has(INSTALLED_DIRECTORY) {
+            if !self.has(INDEX_FILE) {
                 return Err(io::Error::other("this machine does not have the copy"));
             }
-            self.files()?.link(&self.begin_tree()?, &self.entries()?)?;
+            self.open_assembly()?.link(&self.begin_tree()?, &self.read_entries()?)?;
             self.complete_tree()?;
         }
 
-        remove_if_present(&self.path(INDEX))?;
-        remove_if_present(&self.path(FILES))?;
-        Ok(self.has(TREE).then(|| self.path(TREE)))
+        remove_if_present(&self.path(INDEX_FILE))?;
+        remove_if_present(&self.path(FILES_DIRECTORY))?;
+        Ok(self.has(TREE_DIRECTORY).then(|| self.path(TREE_DIRECTORY)))
     }
 
     /// Returns an empty directory for the copy with its names.
     pub(in crate::directory) fn begin_tree(&self) -> io::Result<PathBuf> {
-        let partial = self.path(PARTIAL_TREE);
+        let partial = self.path(PARTIAL_TREE_DIRECTORY);
         remove_if_present(&partial)?;
         fs::create_dir(&partial)?;
         Ok(partial)
@@ -196,7 +197,7 @@ impl StoredCopy {
     pub(in crate::directory) fn complete_tree(&self) -> io::Result<()> {
         replace_file(&self.path(TREE_ID), |file| write(file, &new_id()))?;
         sync(&self.root)?;
-        self.rename(PARTIAL_TREE, TREE)
+        self.rename(PARTIAL_TREE_DIRECTORY, TREE_DIRECTORY)
     }
 
     /// A number that only this tree has.
@@ -206,26 +207,26 @@ impl StoredCopy {
 
     /// Records that the directories of the tree are live, and returns the directory with the rest of the tree.
     pub(in crate::directory) fn mark_installed(&self) -> io::Result<PathBuf> {
-        if self.has(TREE) {
-            self.rename(TREE, INSTALLED)?;
+        if self.has(TREE_DIRECTORY) {
+            self.rename(TREE_DIRECTORY, INSTALLED_DIRECTORY)?;
         }
-        Ok(self.path(INSTALLED))
+        Ok(self.path(INSTALLED_DIRECTORY))
     }
 
-    fn entries(&self) -> io::Result<Vec<Entry>> {
+    fn read_entries(&self) -> io::Result<Vec<Entry>> {
         self.read_index(|file| read::<CopyHead>(file).and_then(|_| read(file)))
     }
 
     /// Reads from the index, which has the head of the copy and then its entries. Without an index, both are empty.
     fn read_index<T: Default>(&self, read_part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>) -> io::Result<T> {
-        match File::open(self.path(INDEX)) {
+        match File::open(self.path(INDEX_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
             file => read_part(&mut BufReader::new(file?)),
         }
     }
 
-    fn files(&self) -> io::Result<Assembly> {
-        Assembly::new(self.path(FILES))
+    fn open_assembly(&self) -> io::Result<Assembly> {
+        Assembly::new(self.path(FILES_DIRECTORY))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

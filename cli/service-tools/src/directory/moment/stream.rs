@@ -82,7 +82,7 @@ pub(in crate::directory) fn send_move(
     let freeze = Freeze::begin();
     let output = &mut sender.output;
     let mut write_last = |block, bytes: &[u8]| write_block(output, block, bytes);
-    sender.tracker.pass(&mut write_last)?;
+    sender.tracker.run_pass(&mut write_last)?;
     drop(freeze.and_then(Freeze::end));
 
     sender.send_names()?;

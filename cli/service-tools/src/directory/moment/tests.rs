@@ -24,7 +24,7 @@ fn copy_with(root: &Path, change: impl FnOnce()) -> usize {
     change();
     let mut sent = 0;
     tracker
-        .pass(&mut |block, bytes| {
+        .run_pass(&mut |block, bytes| {
             sent += bytes.len();
             assembly.write(block, bytes)
         })

@@ -43,9 +43,9 @@ pub(super) struct Tracker {
     /// The number of the present pass.
     pass: u32,
     /// The number of files that were read.
-    reads: u64,
+    files_read: u64,
     /// The number of blocks that were passed on.
-    writes: u64,
+    blocks_written: u64,
     has_changed: bool,
     /// Change times before this second prove that a file is unchanged.
     flushed: i64,
@@ -72,7 +72,8 @@ struct TrackedFile {
     /// The last pass that saw the file.
     #[serde(skip)]
     pass: u32,
-    /// Its change time (seconds and nanoseconds) and size when it was last read, if they can prove it unchanged.
+    /// The file's change time (seconds and nanoseconds) and size at the last read, if these values can prove that the
+    /// file is unchanged.
     stamp: Option<(i64, i64, u64)>,
     /// The hashes of the blocks that the copy has, by offset. Elsewhere, it has holes.
     blocks: BTreeMap<u64, u128>,
@@ -94,8 +95,8 @@ impl Tracker {
             large_files,
             index,
             pass: 0,
-            reads: 0,
-            writes: 0,
+            files_read: 0,
+            blocks_written: 0,
             has_changed: false,
             flushed: i64::MIN,
             is_flush_due: false,
@@ -111,7 +112,7 @@ impl Tracker {
 
     /// True if any file was read.
     pub(super) const fn has_read(&self) -> bool {
-        self.reads > 0
+        self.files_read > 0
     }
 
     /// True if any pass has found a change.
@@ -119,7 +120,7 @@ impl Tracker {
         self.has_changed
     }
 
-    /// The content of the copy once its files have their sizes, and those without a name are deleted.
+    /// The content of the copy after its files are resized and the files without a name are deleted.
     pub(super) fn into_index(mut self) -> Index {
         let Index { files, entries, .. } = &mut self.index;
         let size = |entry: &Entry| if entry.is_file() { entry.size } else { 0 };
@@ -140,7 +141,7 @@ impl Tracker {
         loop {
             self.is_flush_due = true;
             self.started = Instant::now();
-            let has_changed = self.pass(write)?;
+            let has_changed = self.run_pass(write)?;
             self.is_flush_due = false;
 
             if !has_changed {
@@ -171,9 +172,9 @@ impl Tracker {
     }
 
     /// Passes on the blocks that have changed. Returns true if anything differs from the pass before.
-    pub(super) fn pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
+    pub(super) fn run_pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
         self.pass += 1;
-        let writes_before = self.writes;
+        let writes_before = self.blocks_written;
 
         let mut pending: Vec<_> =
             self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path()))).collect();
@@ -201,7 +202,7 @@ impl Tracker {
         }
 
         let entries_before = std::mem::replace(&mut self.index.entries, entries);
-        let has_changed = self.writes != writes_before || entries_before != self.index.entries;
+        let has_changed = self.blocks_written != writes_before || entries_before != self.index.entries;
         self.has_changed |= has_changed;
         Ok(has_changed)
     }
@@ -240,11 +241,11 @@ impl Tracker {
         file.pass = self.pass;
         if file.stamp != stamp {
             file.stamp = None;
-            self.reads += 1;
-            file.attributes = attributes(path, &mut self.buffer)?;
+            self.files_read += 1;
+            file.attributes = read_attributes(path, &mut self.buffer)?;
             if metadata.is_file() {
                 file.read(&open_same(path, metadata)?, metadata.len(), &mut self.buffer, &mut |block, bytes| {
-                    self.writes += 1;
+                    self.blocks_written += 1;
                     write(block, bytes)
                 })?;
             }
@@ -314,7 +315,7 @@ fn open_same(path: &Path, metadata: &Metadata) -> io::Result<File> {
 }
 
 /// The attributes that an application can set. The kernel limits them to the size of the buffer.
-fn attributes(path: &Path, buffer: &mut [u8]) -> io::Result<Attributes> {
+fn read_attributes(path: &Path, buffer: &mut [u8]) -> io::Result<Attributes> {
     let names = match llistxattr(path, &mut *buffer) {
         Err(Errno::NOTSUP) => Vec::new(),
         length => buffer[..length?].to_vec(),

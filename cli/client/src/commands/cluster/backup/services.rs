@@ -19,21 +19,21 @@ use crate::terminal::suggestion::application_argument;
 /// The number of applications whose backups are followed at once. The cluster decides how many backups run.
 const CONCURRENCY: usize = 8;
 /// The longest wait for one application, because a stuck backup must not prevent the backup of the cluster.
-const TIMEOUT: Duration = Duration::from_secs(3_600);
+const APPLICATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Backs up all services, unless the user skips that. Prints and returns what the cluster's backup will lack.
 pub(super) async fn prepare(connection: &Connection, arguments: &BackupArguments) -> CommandResult<Vec<String>> {
     // This refuses users who may not back up the cluster.
     super::view(connection).await?;
 
-    let before = applications(connection).await?;
+    let before = list_applications(connection).await?;
     let progress = &connection.progress;
     let due = before.iter().filter(|application| {
         !arguments.skip_services && application.services.iter().any(|service| !service.copies.is_empty())
     });
     let backups = stream::iter(due).for_each_concurrent(CONCURRENCY, async |application| {
         let set = make_set(connection, application, SetRequest { is_for_cluster: true });
-        progress.line(&match tokio::time::timeout(TIMEOUT, set).await {
+        progress.line(&match tokio::time::timeout(APPLICATION_TIMEOUT, set).await {
             Ok(Ok(_)) => format!("backed up the services of `{}`", application.name),
             Ok(Err(error)) => format!("notice: could not {}: {}", error.action, error.reason),
             Err(_) => {
@@ -43,7 +43,7 @@ pub(super) async fn prepare(connection: &Connection, arguments: &BackupArguments
     });
     backups.await;
 
-    let after = applications(connection).await?;
+    let after = list_applications(connection).await?;
     let mut omissions = Vec::new();
     for application in &after {
         let services_before =
@@ -86,7 +86,7 @@ fn describe_omission(name: &str, service: &ServiceView, before: Option<&ServiceV
 }
 
 /// All applications, without the managed servers.
-async fn applications(connection: &Connection) -> CommandResult<Vec<ApplicationView>> {
+async fn list_applications(connection: &Connection) -> CommandResult<Vec<ApplicationView>> {
     let mut applications = connection.client.applications(None, None).await.map_err(connection.failed(ACTION))?;
     let servers: BTreeSet<_> = applications
         .iter()

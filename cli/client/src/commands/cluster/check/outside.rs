@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Finding;
-use super::trial::TYPE;
+use super::trial::TRIAL_TYPE;
 use crate::older_clusters;
 
 /// The time after which a connection counts as dropped: enough to send its first packet twice.
@@ -36,7 +36,7 @@ fn routes(node: &Node) -> Vec<Route> {
 }
 
 /// Requests the trial's page from the node's router, at each of its addresses.
-pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
+pub(super) async fn request_trial_page(node: &Node, url: &str) -> Result<(), String> {
     let url = reqwest::Url::parse(url).map_err(|error| format!("its URL is invalid: {error}"))?;
     let routes = routes(node);
     let port = url.port_or_known_default().unwrap_or_default();
@@ -61,7 +61,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
                     && [401, 403].contains(&response.status().as_u16()) => {}
             Ok(response) => {
                 let status = response.status();
-                if !response.text().await.is_ok_and(|text| text == TYPE) {
+                if !response.text().await.is_ok_and(|text| text == TRIAL_TYPE) {
                     return Err(format!(
                         "{address} responded with {status} instead of the page. If another web server has that port, \
                          `pm up` prints its configuration; if nodes connect from addresses that they do not \
@@ -87,7 +87,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
 
 /// Connects to the port of an instance, which the firewall should refuse. If the firewall admits this computer, the
 /// finding relies on what the cluster reports. The error in `firewall` says why it could not be read.
-pub(super) async fn bypass(node: &Node, port: u16, nodes: &[Node], firewall: Result<&NetworkView, &str>) -> Finding {
+pub(super) async fn check_instance_port(node: &Node, port: u16, nodes: &[Node], firewall: Result<&NetworkView, &str>) -> Finding {
     let allowed = firewall.map_or(&[][..], |view| &view.allowed);
     let is_admitted = |source: IpAddr| {
         allowed.iter().any(|network| network.contains(source))

@@ -18,7 +18,7 @@ pub(super) const ACTION: &str = "run a trial instance";
 /// The memory limit of a trial instance.
 pub(super) const MEMORY_BYTES: u64 = 128 << 20;
 /// The name of the trial's only instance type, and the text of its page.
-pub(super) const TYPE: &str = "trial";
+pub(super) const TRIAL_TYPE: &str = "trial";
 
 /// The running application.
 pub(super) struct Trial {
@@ -53,7 +53,7 @@ impl Trial {
             "manifest": { "format": 1 },
             "application": { "name": TRIAL_APPLICATION, "env": env },
             "instances": [{
-                "name": TYPE,
+                "name": TRIAL_TYPE,
                 "quantity": quantity.max(1),
                 "port": 8080,
                 "limits": { "memory": format!("{}M", MEMORY_BYTES >> 20) },
@@ -70,7 +70,7 @@ impl Trial {
         for (name, text) in [
             ("manifest.yml", manifest.to_string().as_str()),
             ("trial.sh", include_str!("trial.sh")),
-            ("index.html", TYPE),
+            ("index.html", TRIAL_TYPE),
         ] {
             fs::write(directory.path().join(name), text).map_err(failed)?;
         }
@@ -103,7 +103,7 @@ pub(super) async fn delete(connection: &Connection) -> CommandResult {
     };
 
     let mut types = application.versions.iter().flat_map(|version| &version.instance_types);
-    if !application.services.is_empty() || types.any(|instance_type| instance_type.name.as_str() != TYPE) {
+    if !application.services.is_empty() || types.any(|instance_type| instance_type.name.as_str() != TRIAL_TYPE) {
         return Err(CommandError::failed(ACTION, format!("another application is called `{TRIAL_APPLICATION}`"))
             .next("choose another --workspace"));
     }

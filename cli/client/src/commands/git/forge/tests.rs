@@ -12,7 +12,7 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use super::*;
 
-const HOOK: &str = "https://paasmaker.test/hook";
+const WEBHOOK_URL: &str = "https://paasmaker.test/hook";
 
 /// Sets the webhook at a forge that lists `old` on its second page, and responds to changes with `status`. Returns the
 /// changes that it received.
@@ -49,7 +49,7 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
 
     let secret = Secret::new("new".to_owned());
     tokio::select! {
-        outcome = api.set_hook(HOOK, Some(&secret)) => assert_eq!(outcome.is_ok(), status == 200),
+        outcome = api.set_hook(WEBHOOK_URL, Some(&secret)) => assert_eq!(outcome.is_ok(), status == 200),
         () = serve => panic!("the forge has stopped"),
     }
     std::iter::from_fn(|| received.try_recv().ok()).collect()
@@ -57,7 +57,7 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
 
 #[tokio::test]
 async fn webhook_at_github_is_changed_in_place() {
-    let old = json!({ "id": 7, "config": { "url": HOOK } });
+    let old = json!({ "id": 7, "config": { "url": WEBHOOK_URL } });
 
     let changes = changes(Forge::GitHub, old, 200).await;
 
@@ -68,7 +68,7 @@ async fn webhook_at_github_is_changed_in_place() {
 
 #[tokio::test]
 async fn webhook_at_gitlab_is_deleted_only_after_its_replacement_exists() {
-    let old = json!({ "id": 7, "url": HOOK });
+    let old = json!({ "id": 7, "url": WEBHOOK_URL });
 
     let failed = changes(Forge::GitLab, old.clone(), 503).await;
     let replaced = changes(Forge::GitLab, old, 200).await;

@@ -94,7 +94,7 @@ impl LostService<'_> {
             .iter()
             .find(|backup| backup.is_backup_of(application.workspace.as_str(), application.name.as_str(), name));
         let adopted = match newest {
-            Some(backup) => match self.adopt(backup, &action).await {
+            Some(backup) => match self.adopt_backup(backup, &action).await {
                 // The backup may be good, so do not fall back to older data.
                 Err(error) if !is_unusable(&error) => return self.report_failure(Err(error)),
                 outcome => self.report_failure(outcome)?,
@@ -118,7 +118,7 @@ impl LostService<'_> {
     }
 
     /// Adds a backup from the bucket to the backups of the service, and returns the service with it.
-    async fn adopt(&self, backup: &UnknownBackup, action: &str) -> CommandResult<ServiceView> {
+    async fn adopt_backup(&self, backup: &UnknownBackup, action: &str) -> CommandResult<ServiceView> {
         let request = AdoptRequest {
             application: self.application.id,
             service: self.service.name.clone(),
