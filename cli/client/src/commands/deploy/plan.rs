@@ -12,7 +12,7 @@ use project::without_suggestions;
 
 use super::package::Package;
 use super::recognition::{ClusterSupport, recognize_for_cluster};
-use super::{Deployment, Skip, needs, fetch_variables};
+use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
 use crate::error::{CommandResult, code};
 use crate::projects::manifest::{Manifest, notice_item, plan_heading};
