@@ -75,7 +75,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     Ok(false)
 }
 
-/// True if the data is of another database than `system`, or if its control file exists but cannot be read.
+/// True if the data is of another database than `system`, or if it is a former primary's and cannot be checked.
 fn may_be_foreign(data: &Path, system: &str) -> bool {
     if matches!(data.join(CONTROL_FILE).try_exists(), Ok(false)) {
         return false;
@@ -85,7 +85,8 @@ fn may_be_foreign(data: &Path, system: &str) -> bool {
         Ok(own_system) => own_system != system,
         Err(error) => {
             log(&format!("could not check which database this server's data belongs to: {error}"));
-            true
+            // A standby has no writes of its own, so its damaged copy is replaced.
+            !standby_signal(data).exists()
         }
     }
 }
@@ -181,5 +182,15 @@ mod tests {
 
         assert!(may_be_foreign(damaged.path(), "1"));
         assert!(!may_be_foreign(empty.path(), "1"));
+    }
+
+    #[test]
+    fn damaged_copy_of_a_standby_is_not_set_aside() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("global")).unwrap();
+        fs::write(data.path().join(CONTROL_FILE), "damaged").unwrap();
+        File::create(standby_signal(data.path())).unwrap();
+
+        assert!(!may_be_foreign(data.path(), "1"));
     }
 }
