@@ -229,7 +229,13 @@ async fn full_disk_is_reported_and_partial_files_are_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unused_packages_are_eventually_removed() {
-    let node = Node::started().await;
+    require(&[need::ROOT]);
+    // The heart keeps no unused package on a nearly full disk, so the test cannot use the disk of this machine.
+    let disk = SmallDisk::new(1 << 30);
+    let mut node = Node::new().await;
+    std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
+    node.start().await;
+
     for id in 1..=20 {
         let mut worker = node.worker(id, "exec sleep 1000");
         worker.goal = InstanceGoal::Registered;
@@ -237,9 +243,6 @@ async fn unused_packages_are_eventually_removed() {
         node.pacemaker.assign_instances(vec![worker]);
         node.wait_for_state(id, InstanceState::Registered).await;
     }
-
-    // The next eviction waits for the heart's last flush, which also writes the files of every other test.
-    rustix::fs::syncfs(fs::File::open(node.data()).unwrap()).unwrap();
 
     let count = || fs::read_dir(node.data().join("packages")).unwrap().count();
     eventually(
