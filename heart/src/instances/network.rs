@@ -62,7 +62,12 @@ pub(crate) fn read_node_file(path: impl AsRef<Path>) -> io::Result<String> {
 
 /// The addresses in the machine's list of name servers.
 pub(crate) fn name_servers() -> Vec<IpAddr> {
-    let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
+    name_servers_in(Path::new(NAME_SERVERS))
+}
+
+fn name_servers_in(file: &Path) -> Vec<IpAddr> {
+    // A sandbox that gets a copy of the file reports it if the file cannot be read.
+    let text = read_node_file(file).unwrap_or_default();
     let servers: BTreeSet<IpAddr> = text
         .lines()
         .filter_map(|line| line.strip_prefix("nameserver"))
@@ -270,6 +275,14 @@ fn write_peers(directories: &Directories, wanted: &AllPeers, changed: &[Instance
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn comment_in_latin_1_does_not_hide_the_name_servers() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, b"# B\xfcro\nnameserver 127.0.0.53\n").unwrap();
+
+        assert_eq!(name_servers_in(file.path()), [IpAddr::from([127, 0, 0, 53])]);
+    }
 
     #[test]
     fn only_a_missing_file_of_the_node_counts_as_empty() {

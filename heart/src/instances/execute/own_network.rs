@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
+use std::io;
 
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
@@ -19,7 +19,7 @@ use super::Shared;
 use super::container::ContainedProcess;
 use crate::failure::failure;
 use crate::firewall::Family;
-use crate::instances::network::{HOSTS_FILE, mount_text, name_servers};
+use crate::instances::network::{HOSTS_FILE, mount_text, name_servers, read_node_file};
 use crate::machine::listening::peer_addresses;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Confined, Network, PeerListener};
@@ -127,7 +127,7 @@ impl Shared {
             writeln!(hosts, "{address} {}", peer.names.join(" ")).map_err(io::Error::other)?;
         }
         if sandbox.image.is_none() {
-            hosts.push_str(&fs::read_to_string(HOSTS_FILE).unwrap_or_default());
+            hosts.push_str(&read_node_file(HOSTS_FILE)?);
         }
         sandbox.mounts.retain(|mount| mount.inside != Path::new(HOSTS_FILE));
         sandbox.mounts.push(mount_text(directory, HOSTS_FILE, &hosts)?);
