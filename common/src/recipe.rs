@@ -87,8 +87,9 @@ impl RecipeVersion {
     /// The warning about a known security hole in this version, if it has one.
     pub fn security_warning(&self) -> Option<String> {
         let Self { name, version, .. } = self;
-        let hole =
-            SECURITY_HOLES.iter().find(|hole| name.as_str() == hole.recipe && numbers(version) < numbers(hole.fixed_in))?;
+        let hole = SECURITY_HOLES
+            .iter()
+            .find(|hole| name.as_str() == hole.recipe && numbers(version) < numbers(hole.fixed_in))?;
         let effect = hole.effect;
         Some(format!("{name} {version} has a known vulnerability: {effect}"))
     }

@@ -42,7 +42,8 @@ const HTTPS_PORT: u16 = 4254;
 const LOG_LINES_SHOWN: usize = 25;
 
 /// Messages that openraft repeats while a peer is unreachable.
-const NOISY_LOG_MESSAGES: [&str; 4] = ["HeartbeatWorker", "ReplicationCore", "update progress error", "requesting pre-vote"];
+const NOISY_LOG_MESSAGES: [&str; 4] =
+    ["HeartbeatWorker", "ReplicationCore", "update progress error", "requesting pre-vote"];
 
 /// A cluster of machines with agents.
 #[derive(Debug)]

@@ -152,7 +152,10 @@ impl Network {
         let before = self.address(machine);
         self.moved.insert(machine, last);
         let after = self.address(machine);
-        let lines = [format!("addr del {before}/24 dev {MACHINE_INTERFACE}"), format!("addr add {after}/24 dev {MACHINE_INTERFACE}")];
+        let lines = [
+            format!("addr del {before}/24 dev {MACHINE_INTERFACE}"),
+            format!("addr add {after}/24 dev {MACHINE_INTERFACE}"),
+        ];
         ip_batch(Some(&self.namespace(machine)), &lines)
     }
 
@@ -200,7 +203,8 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn drop_inbound(&self, machine: u8) -> Result<()> {
-        let rule = format!("add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {} drop", self.observer());
+        let rule =
+            format!("add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -209,7 +213,8 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn mute(&self, machine: u8) -> Result<()> {
-        let rule = format!("add rule inet faults says oifname {MACHINE_INTERFACE} ip daddr != {} drop", self.observer());
+        let rule =
+            format!("add rule inet faults says oifname {MACHINE_INTERFACE} ip daddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -228,7 +233,9 @@ impl Network {
     /// If the tool fails.
     pub fn block_api(&self, machine: u8) -> Result<()> {
         let observer = self.observer();
-        let rule = format!("add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {observer} tcp dport 4250 drop");
+        let rule = format!(
+            "add rule inet faults hears iifname {MACHINE_INTERFACE} ip saddr != {observer} tcp dport 4250 drop"
+        );
         nft(&self.namespace(machine), &rule)
     }
 

@@ -132,7 +132,8 @@ impl Duty for BackupRunner {
                 order: due.order.order,
                 is_second_half: matches!(due.order.kind, OrderKind::Move { packed: Some(_), .. }),
             };
-            let pending = PendingOrder { is_half_done: due.order.is_switching(), due, attempt_count: 0, tried: Vec::new() };
+            let pending =
+                PendingOrder { is_half_done: due.order.is_switching(), due, attempt_count: 0, tried: Vec::new() };
             (key, pending)
         };
         state.pending_orders().into_iter().map(task_for).collect()

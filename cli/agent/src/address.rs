@@ -202,7 +202,8 @@ mod tests {
     fn lost_address_is_detected_again_from_the_route_to_the_cluster() {
         let peers = [format!("https://{LOST_ADDRESS}"), CLUSTER_URL.to_owned()];
 
-        let moved = ConfiguredAddresses::default().detect_change(&endpoint(LOST_ADDRESS), &advertised(LOST_ADDRESS), &peers);
+        let moved =
+            ConfiguredAddresses::default().detect_change(&endpoint(LOST_ADDRESS), &advertised(LOST_ADDRESS), &peers);
 
         assert_eq!(moved, Some(advertised("127.0.0.1:4999")));
     }

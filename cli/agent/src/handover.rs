@@ -76,9 +76,9 @@ impl StoredListeners {
         let store = || {
             self.0.into_iter().try_for_each(nix::unistd::close)?;
             let listeners = host::listeners_of(std::process::id(), |address| ports.contains(&address.port()))?;
-            listeners
-                .iter()
-                .try_for_each(|listener| sd_notify::notify_with_fds(&[NotifyState::FdStore, LISTENERS_FD_NAME], &[listener.as_fd()]))
+            listeners.iter().try_for_each(|listener| {
+                sd_notify::notify_with_fds(&[NotifyState::FdStore, LISTENERS_FD_NAME], &[listener.as_fd()])
+            })
         };
 
         if std::env::var_os("NOTIFY_SOCKET").is_some()

@@ -174,7 +174,10 @@ impl Port {
         let fallback_port = self;
         let routes = Router::new()
             .route("/healthz", get(move || async move { health_port.health() }))
-            .route(READINESS_PATH, get(move |request: Request| async move { ready_port.check_readiness(request).await }))
+            .route(
+                READINESS_PATH,
+                get(move |request: Request| async move { ready_port.check_readiness(request).await }),
+            )
             .route(
                 "/metrics",
                 get(move |headers: HeaderMap| async move { metrics_port.metrics(readers.access_for(&headers).await) }),

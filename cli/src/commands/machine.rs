@@ -28,8 +28,8 @@ pub(crate) async fn run(global: &GlobalArguments) -> CommandResult {
 
     let response = execute(step, global).await.map_err(|error| StepError {
         code: error.code.clone(),
-        doing: error.action.clone(),
-        why: format!("{}\n{}", error.reason, error.rendered),
+        action: error.action.clone(),
+        reason: format!("{}\n{}", error.reason, error.rendered),
         next: error.next.clone(),
     });
     Output::new(global.format).bytes(format!("\n{}\n", json!(response)).as_bytes())

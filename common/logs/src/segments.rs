@@ -165,8 +165,10 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
     let mut segments = Vec::new();
     for entry in entries {
         let entry = entry?;
-        let start =
-            entry.file_name().to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.strip_suffix(FILE_SUFFIX)?.parse().ok());
+        let start = entry
+            .file_name()
+            .to_str()
+            .and_then(|name| name.strip_prefix(FILE_PREFIX)?.strip_suffix(FILE_SUFFIX)?.parse().ok());
         if let Some(start) = start {
             segments.push(Segment { start, path: entry.path() });
         }

@@ -45,8 +45,8 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["hsts"] => Ok("https.hsts".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [
-            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE_KEY | "exclusive"
-            | "compress",
+            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE_KEY
+            | "exclusive" | "compress",
         ]
         | ["https", "redirect" | "hsts"]
         | ["timeouts", "answer" | "idle"]

@@ -144,7 +144,8 @@ pub(super) static RUNSPEC: Rule = Rule::new(
 );
 
 /// A time zone.
-pub(super) static TIMEZONE: Rule = Rule::new("the IANA name of a time zone, such as UTC or Europe/Paris", check_timezone);
+pub(super) static TIMEZONE: Rule =
+    Rule::new("the IANA name of a time zone, such as UTC or Europe/Paris", check_timezone);
 
 /// A user name of HTTP basic authentication.
 pub(super) static USERNAME: Rule = Rule {

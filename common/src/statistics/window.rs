@@ -37,7 +37,8 @@ impl Window {
             None => default_step(last),
         };
         let step = wanted_step.max(finest_step);
-        let step = if last > HOUR_SECONDS || step > MINUTE_SECONDS { step.next_multiple_of(MINUTE_SECONDS) } else { step };
+        let step =
+            if last > HOUR_SECONDS || step > MINUTE_SECONDS { step.next_multiple_of(MINUTE_SECONDS) } else { step };
         let count = last.div_ceil(step).min(POINTS_MAX);
 
         // The previous second has ended on every machine. Long steps change rarely, so that responses can be cached.

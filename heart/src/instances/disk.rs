@@ -155,7 +155,8 @@ impl DiskGuard {
 
     /// Clears the largest `/tmp` of an instance without a database. Returns false if none is worth clearing.
     async fn clear_largest(&self) -> io::Result<bool> {
-        let without_database = self.temporary_owners().into_iter().filter(|owner| !owner.pid.is_some_and(runs_database));
+        let without_database =
+            self.temporary_owners().into_iter().filter(|owner| !owner.pid.is_some_and(runs_database));
         let owners: Vec<_> = host::blocking(move || Ok(without_database.collect())).await?;
         let sizes = self.measure(&owners).await?;
 

@@ -52,6 +52,7 @@ pub(crate) fn used_memory(group: &Path, version: u32) -> Option<u64> {
         2 => ("memory.current", "inactive_file"),
         _ => ("memory.usage_in_bytes", "total_inactive_file"),
     };
+    // Without the statistics, the cache counts as used.
     let statistics = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
     Some(read_u64(&group.join(usage))?.saturating_sub(field(&statistics, cache)))
 }

@@ -37,8 +37,9 @@ pub(crate) fn can_confine() -> bool {
 fn describe_if_old(release: &str) -> Option<String> {
     let mut numbers = release.split(['.', '-']).map(str::parse::<u32>);
     let version = [numbers.next()?.ok()?, numbers.next()?.ok()?];
-    (version < OLDEST_VERSION)
-        .then(|| format!("Linux {release} is too old for sandboxes, which need {}.{}", OLDEST_VERSION[0], OLDEST_VERSION[1]))
+    (version < OLDEST_VERSION).then(|| {
+        format!("Linux {release} is too old for sandboxes, which need {}.{}", OLDEST_VERSION[0], OLDEST_VERSION[1])
+    })
 }
 
 /// A socket that receives the kernel's reports for some groups of a netlink protocol, without blocking.

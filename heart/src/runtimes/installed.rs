@@ -23,7 +23,8 @@ const SLOW_LIMIT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The machine is searched on first use.
-static LAST_SEARCH: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modification_times())));
+static LAST_SEARCH: LazyLock<Mutex<Search>> =
+    LazyLock::new(|| Mutex::new(Search::default().repeat(modification_times())));
 
 /// False once the heart has found that it cannot build sandboxes.
 static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);

@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat, openat2, unlinkat}
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::build::{bind, make_devices, mount_writable, open_or_create, mount_proc, switch_root, under_root};
+use super::build::{bind, make_devices, mount_proc, mount_writable, open_or_create, switch_root, under_root};
 use super::{Sandbox, open_below, read_only, with_context};
 
 /// The directory in which the volumes of single files are mounted.

@@ -34,7 +34,8 @@ impl PortRange {
     /// # Errors
     /// If all ranges are in use.
     pub fn take() -> io::Result<Self> {
-        let mut first_ports: Vec<u16> = FIRST_PORTS.into_iter().flat_map(|ports| ports.step_by(PORTS_PER_RANGE.into())).collect();
+        let mut first_ports: Vec<u16> =
+            FIRST_PORTS.into_iter().flat_map(|ports| ports.step_by(PORTS_PER_RANGE.into())).collect();
         // Start at a range that depends on the process, so that ports are not reused immediately.
         let start = std::process::id() as usize % first_ports.len();
         first_ports.rotate_left(start);

@@ -105,7 +105,10 @@ async fn a_failing_prepare_command_shows_its_output() -> Result<()> {
 
     let output = fixture.deploy_failing().await?;
 
-    assert_shows(&output, &["Building the release FAILED", "prepare_failed", "before", "/nowhere/at/all", "pm why job:"]);
+    assert_shows(
+        &output,
+        &["Building the release FAILED", "prepare_failed", "before", "/nowhere/at/all", "pm why job:"],
+    );
     assert!(!output.stderr.contains("| after"), "{}", output.stderr);
     assert_eq!(output.stderr.matches("| before").count(), 1, "{}", output.stderr);
     fixture.ends_as_before().await

@@ -130,7 +130,8 @@ impl Fixture {
 
         eventually("nothing of the refused version is left", || async {
             let packages = self.dev.data().join("heart/packages");
-            let is_clean = file_names(&packages).ok()? == self.trees && file_names(&packages.join("partial")).ok()?.is_empty();
+            let is_clean =
+                file_names(&packages).ok()? == self.trees && file_names(&packages.join("partial")).ok()?.is_empty();
             let view = self.dev.application("victim").await.ok()?;
             let instances: usize = view
                 .versions

@@ -49,10 +49,14 @@ async fn deployments_leave_nothing_open() -> Result<()> {
 
     let after = eventually("descriptors and threads are as few as before", || async {
         let after = settled_counts(&dev).await.ok()?;
-        (after.descriptor_count <= descriptor_count + SLACK && after.thread_count <= thread_count + SLACK).then_some(after)
+        (after.descriptor_count <= descriptor_count + SLACK && after.thread_count <= thread_count + SLACK)
+            .then_some(after)
     })
     .await?;
-    println!("descriptors {descriptor_count} -> {}, threads {thread_count} -> {}", after.descriptor_count, after.thread_count);
+    println!(
+        "descriptors {descriptor_count} -> {}, threads {thread_count} -> {}",
+        after.descriptor_count, after.thread_count
+    );
     dev.mark_passed();
     Ok(())
 }

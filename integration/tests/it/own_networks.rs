@@ -75,8 +75,13 @@ async fn another_application_gets_in_only_while_the_manifest_allows_it() -> Resu
         deploy(&dev, &application(name, &web)?).await?;
     }
     let page = async |caller| {
-        run_script(&dev, "exec", caller, "grep -q billing /etc/hosts && get web.billing.internal:8081 || printf unknown")
-            .await
+        run_script(
+            &dev,
+            "exec",
+            caller,
+            "grep -q billing /etc/hosts && get web.billing.internal:8081 || printf unknown",
+        )
+        .await
     };
 
     deploy(&dev, billing.set("/instances/0/allow_from", json!(["shop"]))?).await?;

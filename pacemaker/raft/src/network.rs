@@ -215,7 +215,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 })
                 .buffered(pipeline_depth)
                 .map(move |answer| {
-                    wire::append_result(answer.map_err(to_rpc_error)?).map_err(|answer| unexpected_answer_error(&answer))
+                    wire::append_result(answer.map_err(to_rpc_error)?)
+                        .map_err(|answer| unexpected_answer_error(&answer))
                 });
 
             // End the stream after the first unsuccessful answer, because later answers are meaningless.

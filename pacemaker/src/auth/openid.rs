@@ -116,7 +116,7 @@ pub(crate) async fn check(
         subject,
         is_verified,
         groups: user.groups.unwrap_or_default(),
-        said: Digest::of(id_token.reveal().as_bytes()),
+        token_digest: Digest::of(id_token.reveal().as_bytes()),
     };
     Ok((name, claims))
 }

@@ -54,7 +54,9 @@ impl Duty for FileStandbys {
             .applications()
             .values()
             .filter(|owner| owner.file_standby.is_wanted && state.active_standby(owner.id).is_some())
-            .map(|owner| (owner.id, Rounds { application: owner.id, failure_count: 0, freezes: FreezeBudget::default() }))
+            .map(|owner| {
+                (owner.id, Rounds { application: owner.id, failure_count: 0, freezes: FreezeBudget::default() })
+            })
             .collect()
     }
 

@@ -50,7 +50,8 @@ impl Duty for Upgrades {
     fn due(&mut self, state: &State) -> Vec<(StepKey, PendingStep)> {
         let steps = state.applications().values().filter_map(|server| {
             let (serves, upgrade) = server.serves.as_ref().zip(server.upgrade.as_deref())?;
-            let pending = PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), attempt_count: 0 };
+            let pending =
+                PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), attempt_count: 0 };
             let key = StepKey { server: server.id, order_number: upgrade.order, step: upgrade.step };
             Some((key, pending))
         });

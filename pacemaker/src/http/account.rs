@@ -16,7 +16,11 @@ use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&VIEW, view), typed_route(&END_SESSION, end_session), typed_route(&END_OTHER_SESSIONS, end_other_sessions)]
+    vec![
+        typed_route(&VIEW, view),
+        typed_route(&END_SESSION, end_session),
+        typed_route(&END_OTHER_SESSIONS, end_other_sessions),
+    ]
 }
 
 /// The user and the session of a request. Tokens for programs have no access to the account of their creator.
@@ -79,7 +83,11 @@ async fn end_other_sessions(api: Arc<Api>, call: Call) -> ApiResult<()> {
 }
 
 /// Ends some of the caller's own sessions. It is not an error if there are none, so a request can be repeated.
-async fn end_selected_sessions(api: &Api, caller: &Caller, is_selected: impl Fn(&AccountSession) -> bool) -> ApiResult<()> {
+async fn end_selected_sessions(
+    api: &Api,
+    caller: &Caller,
+    is_selected: impl Fn(&AccountSession) -> bool,
+) -> ApiResult<()> {
     // A session may have begun a moment ago, through another pacemaker.
     api.proposer.barrier().await?;
     let mut sessions = account(api, caller)?.sessions;

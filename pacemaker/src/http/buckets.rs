@@ -16,7 +16,7 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
-use crate::data::bucket::{BucketStore, BUCKET_SEAL_NAME, SHORT_TIMEOUT};
+use crate::data::bucket::{BUCKET_SEAL_NAME, BucketStore, SHORT_TIMEOUT};
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -27,7 +27,12 @@ use crate::storage::s3_endpoint::parse_endpoint;
 const UNKNOWN_SHOWN: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&BUCKET, view), typed_route(&SET_BUCKET, set_bucket), typed_route(&UNKNOWN, list_unknown), typed_route(&ADOPT, adopt)]
+    vec![
+        typed_route(&BUCKET, view),
+        typed_route(&SET_BUCKET, set_bucket),
+        typed_route(&UNKNOWN, list_unknown),
+        typed_route(&ADOPT, adopt),
+    ]
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {

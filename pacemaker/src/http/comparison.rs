@@ -137,7 +137,8 @@ pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, reque
 
     let copy = RefCell::new(api.replica.copy().state);
     let handled = async { (compare(&api, request, next).await, DRY_RUN_STORY.with(RefCell::take)) };
-    let ((response, comparison), story) = DRY_RUN_STATE.scope(copy, DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
+    let ((response, comparison), story) =
+        DRY_RUN_STATE.scope(copy, DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
     let Some(comparison) = comparison else {
         return response;
     };
@@ -170,7 +171,8 @@ pub(super) async fn try_out(api: &Api, request: Request, next: Next) -> Result<T
     let copy = before.clone();
 
     let handled = TRY_OUT.scope((), async { (next.run(request).await, DRY_RUN_STATE.with(RefCell::take)) });
-    let (mut response, after) = DRY_RUN_STATE.scope(RefCell::new(copy), DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
+    let (mut response, after) =
+        DRY_RUN_STATE.scope(RefCell::new(copy), DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
 
     match response.extensions_mut().remove() {
         Some(Compared(comparison)) => Ok(TryOut { points: before.points_before(&after), after, comparison }),

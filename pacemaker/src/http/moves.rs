@@ -16,7 +16,12 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&PLAN, plan), typed_route(&START, start), typed_route(&REBALANCE, rebalance), typed_route(&LOSS, loss)]
+    vec![
+        typed_route(&PLAN, plan),
+        typed_route(&START, start),
+        typed_route(&REBALANCE, rebalance),
+        typed_route(&LOSS, loss),
+    ]
 }
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {

@@ -191,7 +191,10 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
         let receiver =
             receiver_of(ChannelKind::Webhook, url).map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
         let candidate = Heartbeat { address: api.context.sealer.seal(CHANNEL_SEAL_NAME, url), receiver };
-        api.sender().send_heartbeat(&candidate).await.map_err(|reason| delivery_failure(&candidate.receiver, &reason))?;
+        api.sender()
+            .send_heartbeat(&candidate)
+            .await
+            .map_err(|reason| delivery_failure(&candidate.receiver, &reason))?;
         heartbeat = Some(candidate);
     }
 

@@ -31,7 +31,12 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&LIST, list), typed_route(&LIST_MANIFEST, list_manifest), typed_route(&CHANGE, change), typed_route(&REVEAL, reveal)]
+    vec![
+        typed_route(&LIST, list),
+        typed_route(&LIST_MANIFEST, list_manifest),
+        typed_route(&CHANGE, change),
+        typed_route(&REVEAL, reveal),
+    ]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiResult<Vec<SettingView>> {
@@ -208,7 +213,8 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set_names))
     });
-    let unused = api.read(|state| find_unused_names(find(state, &request.workspace, &request.application)?, &set_names));
+    let unused =
+        api.read(|state| find_unused_names(find(state, &request.workspace, &request.application)?, &set_names));
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),

@@ -38,12 +38,20 @@ pub(crate) fn parse(bytes: &[u8]) -> ParseOutcome {
     if bytes.starts_with(BINARY_SIGNATURE) {
         return parse_binary(bytes).unwrap_or(ParseOutcome::Malformed);
     }
-    if TEXT_SIGNATURE.starts_with(bytes) || BINARY_SIGNATURE.starts_with(bytes) { ParseOutcome::Partial } else { ParseOutcome::Absent }
+    if TEXT_SIGNATURE.starts_with(bytes) || BINARY_SIGNATURE.starts_with(bytes) {
+        ParseOutcome::Partial
+    } else {
+        ParseOutcome::Absent
+    }
 }
 
 fn parse_text(rest: &[u8]) -> ParseOutcome {
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return if rest.len() + TEXT_SIGNATURE.len() < LINE_MAX_BYTES { ParseOutcome::Partial } else { ParseOutcome::Malformed };
+        return if rest.len() + TEXT_SIGNATURE.len() < LINE_MAX_BYTES {
+            ParseOutcome::Partial
+        } else {
+            ParseOutcome::Malformed
+        };
     };
 
     let length = TEXT_SIGNATURE.len() + end + 1;

@@ -15,7 +15,8 @@ const COOKIE_MAX_AGE: Span = Span::seconds(30 * 24 * 3600);
 /// The visitor's number for a release. A visitor who has none draws it from `random`, and keeps it in a cookie.
 pub(crate) fn bucket(version: VersionNumber, visitor: &mut Visitor, random: u64) -> u64 {
     let prefix = format!("r{version}.");
-    if let Some(number) = visitor.cookie(COOKIE_NAME).and_then(|value| value.strip_prefix(&prefix)?.parse::<u64>().ok()) {
+    if let Some(number) = visitor.cookie(COOKIE_NAME).and_then(|value| value.strip_prefix(&prefix)?.parse::<u64>().ok())
+    {
         return number;
     }
 

@@ -221,7 +221,12 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
 fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
     let table = shared.tables.current.load();
     let routes = u64::try_from(table.len()).unwrap_or(u64::MAX);
-    write_gauge(encoder, "table_generation", "The generation of this router's newest routing table", table.generation.0)?;
+    write_gauge(
+        encoder,
+        "table_generation",
+        "The generation of this router's newest routing table",
+        table.generation.0,
+    )?;
     write_gauge(
         encoder,
         "table_applied",

@@ -7,7 +7,7 @@ use common::statistics::{Moment, Record, Window};
 use common::time::Timestamp;
 
 use super::minutes::Minutes;
-use super::{STATISTICS_DIRECTORY, MINUTE, Statistics, machine};
+use super::{MINUTE, STATISTICS_DIRECTORY, Statistics, machine};
 
 impl Statistics {
     /// Returns the known statistics of the requested steps.

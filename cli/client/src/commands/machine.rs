@@ -71,8 +71,10 @@ pub enum Step {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StepError {
     pub code: String,
-    pub doing: String,
-    pub why: String,
+    #[serde(rename = "doing")]
+    pub action: String,
+    #[serde(rename = "why")]
+    pub reason: String,
     pub next: Option<String>,
 }
 

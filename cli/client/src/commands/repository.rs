@@ -105,7 +105,11 @@ async fn renew(connection: &Connection, name: &ApplicationName, arguments: &keys
     })
 }
 
-async fn fetch_repository_view(connection: &Connection, id: ApplicationId, name: &ApplicationName) -> CommandResult<RepositoryView> {
+async fn fetch_repository_view(
+    connection: &Connection,
+    id: ApplicationId,
+    name: &ApplicationName,
+) -> CommandResult<RepositoryView> {
     connection.get(&VIEW, id, &format!("show the repository of `{name}`")).await
 }
 

@@ -76,7 +76,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &TopArguments) -> Co
 impl View {
     async fn fetch(self, connection: &Connection) -> CommandResult<TopSelection> {
         let client = &connection.client;
-        let mut query = StatisticsQuery { last: Some(PERIOD_SECONDS), step: Some(PERIOD_SECONDS), ..StatisticsQuery::default() };
+        let mut query =
+            StatisticsQuery { last: Some(PERIOD_SECONDS), step: Some(PERIOD_SECONDS), ..StatisticsQuery::default() };
         let selection = match self {
             Self::Applications => client.get(&APPLICATIONS, (), &query).await.map(TopSelection::Applications),
             Self::Instances(application) => {

@@ -98,7 +98,10 @@ impl Connection {
 
     /// False for a script that gets JSON, whose stderr is reserved for an error.
     pub(crate) fn shows_comparisons(&self) -> bool {
-        self.review.is_dry_run || !self.output.is_json() || self.asks_for_confirmation() || self.confirms.borrow().is_some()
+        self.review.is_dry_run
+            || !self.output.is_json()
+            || self.asks_for_confirmation()
+            || self.confirms.borrow().is_some()
     }
 
     /// Shows a comparison, and asks if it has a warning.

@@ -13,7 +13,8 @@ use package::BuildContext;
 const HIDDEN_LISTED: usize = 5;
 
 /// The builder's own arguments. The architecture of the node is not known yet.
-const PLATFORM_ARGUMENTS: [(&str, &str); 3] = [("TARGETOS", "linux"), ("TARGETARCH", "*"), ("TARGETPLATFORM", "linux/*")];
+const PLATFORM_ARGUMENTS: [(&str, &str); 3] =
+    [("TARGETOS", "linux"), ("TARGETARCH", "*"), ("TARGETPLATFORM", "linux/*")];
 
 /// The context of an image that is built. The build reports a Dockerfile that cannot be read.
 pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildContext> {

@@ -10,7 +10,9 @@ use std::sync::LazyLock;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
-use project::{Approach, ComposeOptions, ComposeSettings, DetectedProject, ExistingApplication, Source, Toolchains, DetectionError};
+use project::{
+    Approach, ComposeOptions, ComposeSettings, DetectedProject, DetectionError, ExistingApplication, Source, Toolchains,
+};
 
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
@@ -235,7 +237,10 @@ pub(crate) fn list(top: &Path) -> BTreeSet<String> {
             }
             if !entry.path().is_dir() {
                 paths.insert(format!("{parent}{name}"));
-            } else if depth < SEARCH_DEPTH_MAX && !SKIPPED_DIRECTORIES.contains(&name.as_str()) && !name.starts_with('.') {
+            } else if depth < SEARCH_DEPTH_MAX
+                && !SKIPPED_DIRECTORIES.contains(&name.as_str())
+                && !name.starts_with('.')
+            {
                 directories.push_back((format!("{parent}{name}/"), depth + 1));
             }
         }

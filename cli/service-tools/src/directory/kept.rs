@@ -220,7 +220,8 @@ impl KeptFiles {
 
     /// Puts everything back that an incomplete exchange has renamed.
     fn undo(&self, number: u64) -> io::Result<()> {
-        let [new, entering, old, origin] = [NEW_SUFFIX, ENTERING_SUFFIX, OLD_SUFFIX, ORIGIN_SUFFIX].map(|state| self.state(number, state));
+        let [new, entering, old, origin] =
+            [NEW_SUFFIX, ENTERING_SUFFIX, OLD_SUFFIX, ORIGIN_SUFFIX].map(|state| self.state(number, state));
         if entering.exists() {
             move_entries(&self.live, &entering, &entering)?;
             fs::rename(&entering, &new)?;

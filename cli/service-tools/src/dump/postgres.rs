@@ -103,7 +103,8 @@ const REPLACING_STATEMENTS: &[(&str, &str)] = &[
     ("CREATE VIEW ", "pm_replace"),
 ];
 /// Commands of `psql` that change nothing in a database.
-const HARMLESS_PSQL_COMMANDS: &[&str] = &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
+const HARMLESS_PSQL_COMMANDS: &[&str] =
+    &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
 
 /// Quotes a statement.
 const DOLLAR_QUOTE_TAG: &[u8] = b"$pm$";
@@ -193,7 +194,8 @@ impl Rules for Postgres {
             return Ok(Decision::Replace(refresh(statement)));
         }
 
-        let is_about_accounts = is_one_of(ACCOUNT_STATEMENTS) || (head.starts_with("ALTER ") && changes_owner(statement));
+        let is_about_accounts =
+            is_one_of(ACCOUNT_STATEMENTS) || (head.starts_with("ALTER ") && changes_owner(statement));
         if is_about_accounts {
             self.skipped_account_statements += 1;
             return Ok(Decision::LeaveOut);

@@ -82,7 +82,8 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
         .node
         .ok_or_else(|| CommandError::new(code::NOT_JOINED, ACTION, "this machine has not joined a cluster"))?;
 
-    let survivor = Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| recovery_error(&error))?;
+    let survivor =
+        Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| recovery_error(&error))?;
     let last_entry = survivor.last_entry();
     let recovered = RecoverOutput {
         node: node.0,

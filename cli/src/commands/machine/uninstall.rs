@@ -74,7 +74,8 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
         remove_if_present(Path::new(PROGRAM_PATH)).map_err(failed)?;
     }
     if choice == DataChoice::Delete {
-        remove_if_present(Path::new(if is_ours(SETTINGS_DIRECTORY) { SETTINGS_DIRECTORY } else { RECORD_FILE })).map_err(failed)?;
+        remove_if_present(Path::new(if is_ours(SETTINGS_DIRECTORY) { SETTINGS_DIRECTORY } else { RECORD_FILE }))
+            .map_err(failed)?;
     }
     remove_if_present(Path::new(PROGRAMS_DIRECTORY)).map_err(failed)?;
 

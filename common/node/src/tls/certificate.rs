@@ -15,7 +15,8 @@ use crate::tls::error::TlsError;
 
 const SCHEME: &str = "paasmaker://";
 /// The names of the roles in certificates.
-const ROLE_NAMES: [(Role, &str); 3] = [(Role::Pacemaker, "pacemaker"), (Role::Heart, "heart"), (Role::Router, "router")];
+const ROLE_NAMES: [(Role, &str); 3] =
+    [(Role::Pacemaker, "pacemaker"), (Role::Heart, "heart"), (Role::Router, "router")];
 
 /// The identity in a certificate: `paasmaker://<cluster>/node/<number>?roles=heart,router`.
 #[derive(Clone, Debug, PartialEq, Eq)]

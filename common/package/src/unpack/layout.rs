@@ -322,7 +322,12 @@ impl Layout {
     }
 
     /// The open parent directory of the last of `components`.
-    fn open_parent(&mut self, path: &[u8], number: DirectoryNumber, components: &[&[u8]]) -> Result<&OwnedFd, UnpackError> {
+    fn open_parent(
+        &mut self,
+        path: &[u8],
+        number: DirectoryNumber,
+        components: &[&[u8]],
+    ) -> Result<&OwnedFd, UnpackError> {
         let is_open = self.last_parent.as_ref().is_some_and(|(open, _)| *open == number);
         if !is_open {
             let opened = self.open_directory(path, components)?;

@@ -51,6 +51,9 @@ fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
         draft.require("dotnet", "the .NET SDK", project);
     } else if has_pin {
         // Otherwise the SDK refuses the nearest release.
-        draft.arrange(r#"sed -i -E "s/(\"version\" *: *\")[^\"]+/\1$(cd / && dotnet --version)/" global.json"#, GLOBAL_JSON);
+        draft.arrange(
+            r#"sed -i -E "s/(\"version\" *: *\")[^\"]+/\1$(cd / && dotnet --version)/" global.json"#,
+            GLOBAL_JSON,
+        );
     }
 }

@@ -305,6 +305,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let nested_package =
         pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
+    // The subdirectories are built even if the root has no valid `package.json`.
     let root = read_package_json(source).and_then(Result::ok).unwrap_or_default();
     let has_build = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.

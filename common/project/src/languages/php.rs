@@ -191,7 +191,10 @@ fn choose_language(source: &Source<'_>, draft: &mut Draft, composer: &Value, rea
 
 /// The name of Debian's package with an extension, without `php-`.
 fn package_of(extension: &str) -> &str {
-    EXTENSION_PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension)).map_or(extension, |(package, _)| package)
+    EXTENSION_PACKAGES
+        .iter()
+        .find(|(_, extensions)| extensions.contains(&extension))
+        .map_or(extension, |(package, _)| package)
 }
 
 /// The extensions that a project needs.

@@ -238,5 +238,8 @@ fn names_package(source: &Source<'_>, name: &str) -> bool {
         return Dependencies::python(source).get(name).is_some_and(is_installed);
     }
 
-    INSTALL_COMMANDS.iter().filter_map(|(file, _)| source.text(file)).any(|text| text.to_ascii_lowercase().contains(name))
+    INSTALL_COMMANDS
+        .iter()
+        .filter_map(|(file, _)| source.text(file))
+        .any(|text| text.to_ascii_lowercase().contains(name))
 }

@@ -229,7 +229,8 @@ fn sql_product(
         let in_code = survey.code.0.iter().filter(|file| words.is_match(&file.text)).count();
         (texts.filter(|text| words.is_match(text)).count(), in_code)
     };
-    SQL_PRODUCTS.iter()
+    SQL_PRODUCTS
+        .iter()
         .rev()
         .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())))
         .max_by_key(|(product, _)| mentions(product))

@@ -53,6 +53,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         draft.keep("instance", module);
     }
 
+    // An invalid `package.json` installs no package that could write files.
     let package: Value =
         source.text("package.json").and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     for (name, path) in PATHS_BY_NPM_PACKAGE {

@@ -84,8 +84,11 @@ fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Proc
         return process;
     }
 
-    let command =
-        if source.has(PROFILE_FILE) { format!(". ./{PROFILE_FILE}; {}", with_exec(command)) } else { command.to_owned() };
+    let command = if source.has(PROFILE_FILE) {
+        format!(". ./{PROFILE_FILE}; {}", with_exec(command))
+    } else {
+        command.to_owned()
+    };
     Process::new(name, Program::Shell(command), reason)
 }
 

@@ -318,7 +318,9 @@ impl Configuration {
 
 /// True if `SUPPORTED_KEYS` includes the key of this entry.
 fn is_supported(entry: &Entry) -> bool {
-    SUPPORTED_KEYS.iter().any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
+    SUPPORTED_KEYS
+        .iter()
+        .any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
 }
 
 /// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping the

@@ -57,7 +57,9 @@ impl Shared {
             let work_directory = directory.clone();
             keep::blocking(move || keep::save_replaced(&work_directory)).await?;
             // When the agent shuts down, it ends the commands.
-            result.map_err(|failure| if self.shutdown.is_cancelled() { interrupted_failure(assigned) } else { failure })?;
+            result.map_err(
+                |failure| if self.shutdown.is_cancelled() { interrupted_failure(assigned) } else { failure },
+            )?;
             check_written(assigned, directory.clone(), started).await
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());

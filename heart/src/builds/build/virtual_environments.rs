@@ -7,7 +7,8 @@ use std::path::Path;
 use std::{fs, io};
 
 /// A beginning that the shell reads as a command, and Python as a string.
-const RELOCATABLE_SHEBANG: &str = "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
+const RELOCATABLE_SHEBANG: &str =
+    "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
 
 /// The largest script that is changed. Larger files are compiled programs.
 const SCRIPT_MAX_BYTES: u64 = 1 << 20;

@@ -28,6 +28,7 @@ pub fn read(data_directory: &Path) -> Load {
 }
 
 fn read_memory_and_processors() -> Load {
+    // A figure that cannot be read must not hold up the report, which also proves that the node is alive.
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();

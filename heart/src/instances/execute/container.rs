@@ -109,6 +109,7 @@ impl Shared {
                 process.instance_type == Some(name)
                     || Volume::parse(&volume.path, name).is_some_and(|parsed| parsed.name == volume.name)
             });
+            // An instance with a damaged record stays in the list, because it may have files for the volume.
             let kept_paths = KeepRecord::read(&writer.directory).unwrap_or_default().paths;
             is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept_paths))
         });

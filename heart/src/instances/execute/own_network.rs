@@ -1,11 +1,11 @@
 //! Plans the own network of a process, and waits for the peers that it must start after.
 
 use std::fmt::Write as _;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use std::io;
 
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};

@@ -55,6 +55,7 @@ pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> BTreeS
     let mut earlier_trees = Vec::from_iter(old.iter().map(WorkDirectory::tree_or_code));
     earlier_trees.retain(|tree| tree.is_dir());
     let tree = new.tree_or_code();
+    // The result is only a warning, so a damaged record gives none.
     let record = KeepRecord::read(new).unwrap_or_default();
 
     let mut hidden = BTreeSet::new();

@@ -82,7 +82,9 @@ pub(super) fn read_only_mount(path: PathBuf) -> Mount {
 }
 
 fn is_system(path: &Path) -> bool {
-    path.starts_with(OPT_DIR) || path.starts_with(SETTINGS) || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
+    path.starts_with(OPT_DIR)
+        || path.starts_with(SETTINGS)
+        || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
 }
 
 /// The directory of the resolver's file, because the file is replaced when the machine changes networks. But never all

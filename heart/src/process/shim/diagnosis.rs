@@ -81,6 +81,7 @@ fn diagnose(path: &Path, specification: &Specification, interpreters_left: usize
     let name = path.strip_prefix(&specification.directory).unwrap_or(path).display();
     let file = specification.host_path(path);
     let Ok(metadata) = file.metadata() else {
+        // The target only adds to the message about a start that has already failed.
         let target = fs::read_link(&file).unwrap_or_default();
         return Some(format!("`{name}` is a link to {}, which does not exist on this node", target.display()));
     };

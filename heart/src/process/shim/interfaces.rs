@@ -122,8 +122,11 @@ pub(super) fn commands_inside(network: &Network) -> String {
     let (first, last) = network.instance_ports;
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
     // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.
-    let neighbors =
-        PRIVATE_NETWORKS.iter().copied().chain(node.as_deref()).map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
+    let neighbors = PRIVATE_NETWORKS
+        .iter()
+        .copied()
+        .chain(node.as_deref())
+        .map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
     // Clouds hand out the machine's credentials at the last address.
     for target in neighbors.chain([format!("{SUBNET}/16"), "169.254.169.254 ipproto 6 dport 80".to_owned()]) {
         writeln!(commands, "rule add to {target} prohibit").expect("writing to a String cannot fail");

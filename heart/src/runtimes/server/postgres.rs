@@ -53,7 +53,8 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
     settings.directory(LIVE_DIRECTORY, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
-        let toolchain = toolchain_versions()?.into_iter().find(|installed| installed.version.major().to_string() == major);
+        let toolchain =
+            toolchain_versions()?.into_iter().find(|installed| installed.version.major().to_string() == major);
         let chosen = toolchain.map_or_else(newest, Ok)?;
 
         let mut init = initdb(&chosen.program, data, settings)?;

@@ -58,6 +58,7 @@ impl Group {
             return 0;
         };
 
+        // A group that has just been removed uses nothing.
         let statistics = fs::read_to_string(path.join("memory.stat")).unwrap_or_default();
         let sum = |names: &[&str]| names.iter().map(|name| field(&statistics, name)).sum::<u64>();
         if version(&self.places) == 2 {
@@ -75,6 +76,7 @@ impl Group {
         let Some(path) = self.path("memory") else {
             return 0;
         };
+        // A group that has just been removed uses nothing.
         let of_version_1 = || field(&fs::read_to_string(path.join("memory.stat")).unwrap_or_default(), "total_swap");
         read_u64(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
     }

@@ -128,8 +128,9 @@ impl Drop for Pool {
 fn uses_short_tags(directory: &Path, depth: u8) -> bool {
     fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
         let path = entry.path();
-        let is_script =
-            path.extension().is_some_and(|ending| SCRIPT_EXTENSIONS.iter().any(|script_ending| ending == *script_ending));
+        let is_script = path
+            .extension()
+            .is_some_and(|ending| SCRIPT_EXTENSIONS.iter().any(|script_ending| ending == *script_ending));
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1),
             Ok(kind) if kind.is_file() && is_script => {

@@ -25,7 +25,8 @@ async fn cluster_serves_and_deploys_after_its_leader_is_killed() -> Result<()> {
     load.wait_for(20).await?;
 
     cluster.kill(&format!("machine-{killed}"))?;
-    eventually("another pacemaker leads", async || (wait_for_leader(&cluster).await.ok()? != killed).then_some(())).await?;
+    eventually("another pacemaker leads", async || (wait_for_leader(&cluster).await.ok()? != killed).then_some(()))
+        .await?;
     site.file("site/index.html", "two")?;
     cluster.pm(&["deploy", site.argument()?]).await?.success()?;
 

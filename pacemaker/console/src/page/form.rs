@@ -159,7 +159,8 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
 
 /// The form without its confirmation fields, which the handler's type may refuse. `None` if it has no such fields.
 fn without_consent(sent: &SentForm<'_>) -> Option<Bytes> {
-    let handler_fields: Vec<_> = sent.fields.iter().filter(|(name, _)| name != CONFIRMS_FIELD && name != "review").collect();
+    let handler_fields: Vec<_> =
+        sent.fields.iter().filter(|(name, _)| name != CONFIRMS_FIELD && name != "review").collect();
     if handler_fields.len() == sent.fields.len() {
         return None;
     }

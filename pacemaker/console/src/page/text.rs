@@ -58,7 +58,8 @@ pub(crate) fn control_in(text: &str) -> Option<Control> {
 fn control(command: &str) -> Option<Control> {
     let mut words = command.strip_prefix("pm ")?.split(' ');
     let verb = words.next()?;
-    let (_, label, path) = VERB_EQUIVALENTS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
+    let (_, label, path) =
+        VERB_EQUIVALENTS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
 
     // The remaining words are a second verb, if any, the application, and then the values that the user must enter.
     let values: Vec<&str> = match verb {

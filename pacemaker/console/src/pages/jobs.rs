@@ -190,7 +190,12 @@ async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<FormRespon
     redirect(format!("/jobs/{id}"))
 }
 
-async fn stream_output(visitor: Visitor, headers: HeaderMap, Path(id): Path<JobId>, Query(resume): Query<Resume>) -> Response {
+async fn stream_output(
+    visitor: Visitor,
+    headers: HeaderMap,
+    Path(id): Path<JobId>,
+    Query(resume): Query<Resume>,
+) -> Response {
     let position = resume.position(&headers).parse().unwrap_or(0);
     follow::job(visitor, id, position)
 }

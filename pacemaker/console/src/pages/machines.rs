@@ -31,7 +31,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/machines/{node}/remove", form(remove))
 }
 
-const LAST_HOUR_QUERY: StatisticsQuery = StatisticsQuery { application: None, last: Some(3600), step: Some(60), by: None };
+const LAST_HOUR_QUERY: StatisticsQuery =
+    StatisticsQuery { application: None, last: Some(3600), step: Some(60), by: None };
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (nodes, statistics, status, cluster) = tokio::join!(

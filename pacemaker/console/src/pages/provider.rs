@@ -101,16 +101,14 @@ async fn start_login(visitor: &Visitor, next: String, approves: Option<u64>) -> 
 
 async fn connect_to_provider(visitor: &Visitor) -> PageResult<(ProviderClient, Login)> {
     // This needs no login, so limit how often the provider is called.
-    let _permit = visitor
-        .console
-        .logins
-        .try_acquire()
-        .map_err(|_| sign_in_refusal(&ProviderError("too many users are signing in: try again in a moment".to_owned())))?;
+    let _permit = visitor.console.logins.try_acquire().map_err(|_| {
+        sign_in_refusal(&ProviderError("too many users are signing in: try again in a moment".to_owned()))
+    })?;
 
     let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?;
-    let issuer = provider
-        .issuer
-        .ok_or_else(|| sign_in_refusal(&ProviderError("this cluster has no provider: sign in with a password".to_owned())))?;
+    let issuer = provider.issuer.ok_or_else(|| {
+        sign_in_refusal(&ProviderError("this cluster has no provider: sign in with a password".to_owned()))
+    })?;
 
     let http = ProviderClient::new(&issuer).map_err(|error| sign_in_refusal(&error))?;
     let login = Login {

@@ -253,7 +253,11 @@ async fn new_link(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormRe
 }
 
 /// Creates a link for choosing a password.
-async fn create_password_link(visitor: &Visitor, name: UserName, role: Option<GrantedRole>) -> PageResult<FormResponse> {
+async fn create_password_link(
+    visitor: &Visitor,
+    name: UserName,
+    role: Option<GrantedRole>,
+) -> PageResult<FormResponse> {
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
     let request = InviteUser {
         name: name.clone(),

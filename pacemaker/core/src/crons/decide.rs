@@ -160,7 +160,13 @@ impl Transition<'_> {
     }
 
     /// Records slots that passed undecided.
-    fn record_missed_slots(&mut self, at: Timestamp, slot: Slot<'_>, SlotRange { last, count }: SlotRange, phase: RunPhase) {
+    fn record_missed_slots(
+        &mut self,
+        at: Timestamp,
+        slot: Slot<'_>,
+        SlotRange { last, count }: SlotRange,
+        phase: RunPhase,
+    ) {
         let message = if phase != RunPhase::Missed {
             NO_CAPACITY
         } else if count >= CRON_MISSED_COUNTED {

@@ -70,7 +70,8 @@ impl LogCommand for Deployment {
             state.with_definition(application, &wanted, change.author.as_deref())?;
         }
 
-        let outcome = self.release.apply_with(change, |application, version| self.store_definition(application, version))?;
+        let outcome =
+            self.release.apply_with(change, |application, version| self.store_definition(application, version))?;
         change.observe_deployment(&outcome, self.observation.as_ref());
         Ok(outcome)
     }

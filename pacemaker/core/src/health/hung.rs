@@ -62,7 +62,8 @@ impl State {
                 continue;
             }
 
-            let default_limit = if self.watch_of(instance.application).is_some() { NEW_RELEASE_SILENCE_LIMIT } else { SILENCE_LIMIT };
+            let default_limit =
+                if self.watch_of(instance.application).is_some() { NEW_RELEASE_SILENCE_LIMIT } else { SILENCE_LIMIT };
             if silence >= spec.timeouts.answer.unwrap_or(default_limit).max(SILENCE_MIN) {
                 suspects
                     .entry(instance.application)

@@ -51,7 +51,8 @@ struct NodeLoad {
 impl NodeLoad {
     fn of(load: Load, reserved_bytes: u64, starting_count: u64, instance_count: usize) -> Self {
         let assumed = starting_count.saturating_mul(ASSUMED_MEMORY_BYTES);
-        let used_memory = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved_bytes);
+        let used_memory =
+            load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved_bytes);
         let used_cpu = load.load_milli.saturating_add(starting_count.saturating_mul(ASSUMED_CPU_MILLI));
         Self {
             memory: step(used_memory, load.memory_total),

@@ -128,7 +128,8 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
     })
 }
 
-const NODE_LOST_MESSAGE: &str = "the node was lost while it ran; it may have done anything, and is not run again by itself";
+const NODE_LOST_MESSAGE: &str =
+    "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
 fn command_failure(reason: &str) -> Failure {
     Failure::new(FailureCode::Exited, reason)

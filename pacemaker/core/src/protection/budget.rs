@@ -34,9 +34,9 @@ impl State {
 
     /// The bytes that are stored only for points. Equal backups are stored once.
     fn bytes_of_points(&self) -> u64 {
-        let backups = self
-            .backups()
-            .filter(|backup| backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR));
+        let backups = self.backups().filter(|backup| {
+            backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR)
+        });
         let stored = backups.map(|backup| &backup.content).chain(self.point_packages());
         let mut sizes: BTreeMap<_, _> = stored.map(|content| (&content.digest, content.size)).collect();
 

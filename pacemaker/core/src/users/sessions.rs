@@ -65,7 +65,8 @@ pub struct Claims {
     /// The groups.
     pub groups: BTreeSet<String>,
     /// SHA-256 of the whole statement.
-    pub said: Digest,
+    #[serde(rename = "said")]
+    pub token_digest: Digest,
 }
 
 impl LogCommand for LogIn {
@@ -105,7 +106,7 @@ impl LogCommand for LogIn {
                 }
                 let used_claims = &mut state.people.used_claims;
                 used_claims.retain(|_, until| now < *until);
-                used_claims.insert(claims.said.clone(), now.after(USED_CLAIMS_KEPT));
+                used_claims.insert(claims.token_digest.clone(), now.after(USED_CLAIMS_KEPT));
             }
             Proof::Invitation(_) => {
                 // The provider was not involved, so the groups are unknown.
@@ -161,7 +162,7 @@ impl LogIn {
 
     fn user_from_claims(&self, state: &State, claims: &Claims, now: Timestamp) -> Result<(UserName, User), Rejection> {
         let users = &state.people;
-        if users.used_claims.contains_key(&claims.said) {
+        if users.used_claims.contains_key(&claims.token_digest) {
             return Err(login_rejection("this response of the provider has already been used: log in again"));
         }
 

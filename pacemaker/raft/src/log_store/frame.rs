@@ -183,7 +183,9 @@ fn is_corrupt(salt: u64, bytes: &[u8], at: usize, next: Option<u64>) -> bool {
 /// True if a sector between `at` and `end` was not written, other than the one with the header.
 fn has_missing_sector(bytes: &[u8], at: usize, end: usize) -> bool {
     let second_sector = (at / SECTOR_BYTES + 1) * SECTOR_BYTES;
-    (second_sector..end).step_by(SECTOR_BYTES).any(|start| bytes.get(start..end.min(start + SECTOR_BYTES)).is_none_or(is_zero))
+    (second_sector..end)
+        .step_by(SECTOR_BYTES)
+        .any(|start| bytes.get(start..end.min(start + SECTOR_BYTES)).is_none_or(is_zero))
 }
 
 fn is_zero(bytes: &[u8]) -> bool {

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use host::{create_private_directory, free_bytes, sync_directory};
 
-use super::{SEGMENT_LENGTHS, OpenError};
+use super::{OpenError, SEGMENT_LENGTHS};
 use crate::types::damaged;
 
 /// The format of the log that this version of `pm` reads and writes. Format 1 was a redb database.

@@ -250,7 +250,11 @@ async fn upgrade(
     Ok((TokioIo::new(upgraded), hello))
 }
 
-fn build_upgrade_request(credentials: &Credentials, target: u64, address: &str) -> Result<Request<Empty>, ConnectError> {
+fn build_upgrade_request(
+    credentials: &Credentials,
+    target: u64,
+    address: &str,
+) -> Result<Request<Empty>, ConnectError> {
     let mut request = Request::new(Empty);
     *request.method_mut() = Method::GET;
     *request.uri_mut() = http::Uri::from_static(common::api::cluster::PEER.path);

@@ -261,7 +261,8 @@ impl Segments for Handle {
         let mut inner = self.inner()?;
         inner.flush_count += 1;
         let flush_count = inner.flush_count;
-        let Some(FailingFlush { mode, .. }) = inner.failing_flush.filter(|failing| failing.number <= flush_count) else {
+        let Some(FailingFlush { mode, .. }) = inner.failing_flush.filter(|failing| failing.number <= flush_count)
+        else {
             inner.segment(number)?.flush();
             return Ok(());
         };

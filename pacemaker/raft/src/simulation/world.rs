@@ -240,12 +240,12 @@ impl World {
     /// Hands leadership to another machine. The handover may fail.
     pub(crate) async fn hand_over(&self, leader: u64, to: u64) {
         self.checker.record(format_args!("{leader} hands over to {to}"));
-        let result =
-            self.network
-                .call((CLIENTS, leader), REQUEST_TIMEOUT, move |running| async move {
-                    running.raft.trigger().transfer_leader(to).await
-                })
-                .await;
+        let result = self
+            .network
+            .call((CLIENTS, leader), REQUEST_TIMEOUT, move |running| async move {
+                running.raft.trigger().transfer_leader(to).await
+            })
+            .await;
         self.checker.record(format_args!("{leader} handed over: {result:?}"));
     }
 

@@ -70,7 +70,8 @@ impl RepositoryWatches {
             least_wait: Span::seconds(RUNNING_CHECKS_INTERVAL.get().as_secs()),
         };
 
-        let mut default_pause = if look.result.error.is_none() { Duration::ZERO } else { RUNNING_CHECKS_INTERVAL.get() };
+        let mut default_pause =
+            if look.result.error.is_none() { Duration::ZERO } else { RUNNING_CHECKS_INTERVAL.get() };
         let now = context.replica.now();
         if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await

@@ -160,7 +160,9 @@ impl Comparison<'_> {
         let new = resolve(self.new, new);
         for (media_type, content) in old["content"].as_object().into_iter().flatten() {
             match new["content"].get(media_type) {
-                Some(new_content) => self.compare_schema((&content["schema"], &new_content["schema"]), direction, location, 0),
+                Some(new_content) => {
+                    self.compare_schema((&content["schema"], &new_content["schema"]), direction, location, 0)
+                }
                 None => self.missing.push(format!("{location}, {media_type}")),
             }
         }

@@ -98,7 +98,9 @@ impl PointMaker<'_> {
             {
                 let wake_at = if self.owns_definition() { deadline.min(next_note) } else { deadline };
                 if timeout_at(wake_at, changes.changed()).await.is_err() && wake_at == deadline {
-                    return Err(pending_failure(&format!("waiting for a backup of `{service}`, as a point to return to")));
+                    return Err(pending_failure(&format!(
+                        "waiting for a backup of `{service}`, as a point to return to"
+                    )));
                 }
                 continue;
             }

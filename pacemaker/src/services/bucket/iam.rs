@@ -208,7 +208,13 @@ impl Server {
         self.send_account_request("DeleteUser", &[("UserName", name)], "NoSuchEntity").await.map(drop)
     }
 
-    async fn send_bucket_request(&self, method: Method, name: &str, body: String, ignored_code: &str) -> io::Result<String> {
+    async fn send_bucket_request(
+        &self,
+        method: Method,
+        name: &str,
+        body: String,
+        ignored_code: &str,
+    ) -> io::Result<String> {
         let request = AwsRequest {
             service: "s3",
             region: &self.region,
@@ -220,7 +226,12 @@ impl Server {
         self.send(request).await
     }
 
-    async fn send_account_request(&self, action: &str, parameters: &[(&str, &str)], ignored_code: &str) -> io::Result<String> {
+    async fn send_account_request(
+        &self,
+        action: &str,
+        parameters: &[(&str, &str)],
+        ignored_code: &str,
+    ) -> io::Result<String> {
         let (url, region) = match self.cloud {
             Some(cloud) => (cloud.accounts, cloud.accounts_region),
             None => (&*self.endpoint, &*self.region),

@@ -199,7 +199,8 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
 
     let secrets = [
         user_without_a_role(&client).await,
-        create_workspace_token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default").await,
+        create_workspace_token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default")
+            .await,
     ];
     let [existing, nonexistent] = [
         Names { workspace: "vault", application: "ledger", number: hidden.to_string(), package: Digest::of(b"ledger") },

@@ -61,7 +61,11 @@ fn is_token(token: &str) -> bool {
 }
 
 /// Redirects to HTTPS if the application wants that and has a certificate.
-fn redirect_to_https(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
+fn redirect_to_https(
+    worker: &Worker,
+    record: &mut Record,
+    prepared: &PreparedRequest,
+) -> Option<Response<ResponseBody>> {
     if prepared.is_secure || worker.shared.https.is_none() {
         return None;
     }

@@ -113,7 +113,12 @@ async fn check_sandbox(connection: &Connection, node: &Node) -> Option<Finding> 
     Some(Finding::new(node, "is isolated", Some(problem)))
 }
 
-async fn check_nodes(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
+async fn check_nodes(
+    connection: &Connection,
+    trial: &Trial,
+    nodes: &[Node],
+    arguments: &CheckArguments,
+) -> Vec<Finding> {
     let response = connection.client.get(&VIEW, (), &NoQuery {}).await;
     let firewall = response.map_err(|error| firewall_problem(error.status(), &connection.failed(VIEW.action)(error)));
 
@@ -144,7 +149,8 @@ async fn check_nodes(connection: &Connection, trial: &Trial, nodes: &[Node], arg
         }
 
         if let Some(port) = instance.and_then(|instance| instance.port) {
-            findings.push(outside::check_instance_port(node, port, nodes, firewall.as_ref().map_err(String::as_str)).await);
+            findings
+                .push(outside::check_instance_port(node, port, nodes, firewall.as_ref().map_err(String::as_str)).await);
         }
         findings
     });

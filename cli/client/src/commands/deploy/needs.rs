@@ -164,7 +164,11 @@ fn is_running(before: Option<&ApplicationView>) -> bool {
 }
 
 /// The lines of the plan about variables that stay unset. A running application gets no values: it may not need them.
-pub(super) fn describe_missing_variables(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
+pub(super) fn describe_missing_variables(
+    connection: &Connection,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
+) -> Vec<PlanItem> {
     let application = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
     let mut items = Vec::new();
 

@@ -75,9 +75,10 @@ impl Package {
         let target = file.path();
         let position = progress.position();
         let seed_directories = manifest.settings.seeds.clone();
-        let (packed, seeds) =
-            run_blocking(action, move || Ok((contents.pack(&target, &position)?, fingerprint_seeds(&contents, seed_directories))))
-                .await?;
+        let (packed, seeds) = run_blocking(action, move || {
+            Ok((contents.pack(&target, &position)?, fingerprint_seeds(&contents, seed_directories)))
+        })
+        .await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
 

@@ -121,7 +121,11 @@ fn is_database(credentials: &Map<String, Value>) -> bool {
 }
 
 /// Replaces the address of a database in its credentials, in URLs, and in pairs such as `DB_HOST` and `DB_PORT`.
-fn redirect_to_tunnel(credentials: &mut Map<String, Value>, variables: &mut BTreeMap<String, String>, tunnel: SocketAddr) {
+fn redirect_to_tunnel(
+    credentials: &mut Map<String, Value>,
+    variables: &mut BTreeMap<String, String>,
+    tunnel: SocketAddr,
+) {
     let Some(old_address) = address(credentials) else {
         return;
     };

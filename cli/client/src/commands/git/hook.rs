@@ -7,7 +7,10 @@ use clap::Args;
 use common::id::ApplicationName;
 use common::repository::ProjectFolder;
 
-use super::receiver::{APPLICATION_VARIABLE, BRANCH_VARIABLE, CURRENT_COMMIT_VARIABLE, FOLDER_VARIABLE, PUSH_OPTIONS, REPOSITORY_VARIABLE, UNKNOWN_COMMIT_VARIABLE, UNKNOWN_DESCRIPTION};
+use super::receiver::{
+    APPLICATION_VARIABLE, BRANCH_VARIABLE, CURRENT_COMMIT_VARIABLE, FOLDER_VARIABLE, PUSH_OPTIONS, REPOSITORY_VARIABLE,
+    UNKNOWN_COMMIT_VARIABLE, UNKNOWN_DESCRIPTION,
+};
 use super::{DEFAULT_BRANCHES, capture_stdout, failed};
 use crate::commands::deploy::{Deployment, superseded_error};
 use crate::connection::access::GlobalArguments;

@@ -192,7 +192,10 @@ async fn with_device(
     ))?;
 
     let request = client.exchange_device_access_token(&details).map_err(|error| ProviderError::of(&error))?;
-    request.request_async(http, tokio::time::sleep, Some(LOGIN_TIMEOUT)).await.map_err(|error| ProviderError::of(&error))
+    request
+        .request_async(http, tokio::time::sleep, Some(LOGIN_TIMEOUT))
+        .await
+        .map_err(|error| ProviderError::of(&error))
 }
 
 #[cfg(test)]

@@ -78,7 +78,9 @@ pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lin
     screen.prefixed = sources.len() > 1;
     let mut readers: Vec<_> =
         sources.into_iter().map(|source| LogReader::new(source, LogPosition::LastLines(lines))).collect();
-    stream::iter(&mut readers).for_each_concurrent(CONCURRENT_READS, |reader| reader.read_until_line_is_ready(&connection.client)).await;
+    stream::iter(&mut readers)
+        .for_each_concurrent(CONCURRENT_READS, |reader| reader.read_until_line_is_ready(&connection.client))
+        .await;
 
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;

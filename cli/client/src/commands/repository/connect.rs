@@ -78,8 +78,11 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let was_connected = is_connected(connection, arguments).await?;
     let credentials = &arguments.credentials;
     let needs_keys = !was_connected || credentials.user.is_some() || credentials.key.is_some();
-    let generated =
-        if needs_keys { keys::obtain_credentials(credentials, name, &arguments.address, &action)? } else { GeneratedKeys::default() };
+    let generated = if needs_keys {
+        keys::obtain_credentials(credentials, name, &arguments.address, &action)?
+    } else {
+        GeneratedKeys::default()
+    };
     let hook_secret = if was_connected { None } else { Some(random_text()?) };
 
     let request = ConnectRepository {

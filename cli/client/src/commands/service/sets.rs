@@ -11,7 +11,7 @@ use super::orders::{ServiceRef, describe_newest, follow, show_job, wait_for_back
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, application_argument};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 pub(super) async fn back_up(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let application = connection.application(name).await?;

@@ -197,7 +197,8 @@ fn is_dump(head: &[u8]) -> bool {
     let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
-    DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
+    DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix))
+        && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::addresses::resolve;
-use super::names::{self, fetch_certificates, escape_quota};
+use super::names::{self, escape_quota, fetch_certificates};
 use super::quota::{RETRY_LIMIT, is_exhausted};
 use super::server::Server;
 use super::{ACTION, POLL_INTERVAL, UpArguments};

@@ -21,7 +21,8 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
-const CLEAN_ENVIRONMENT_COMMAND: &str = "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const CLEAN_ENVIRONMENT_COMMAND: &str =
+    "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
 
@@ -243,7 +244,7 @@ impl Shell<'_> {
 
         let response: Result<T, StepError> = serde_json::from_str(output.lines().last().unwrap_or_default())
             .map_err(|_| CommandError::failed(action, "its response is incomplete"))?;
-        response.map_err(|StepError { code, doing: action, why: reason, next }| {
+        response.map_err(|StepError { code, action, reason, next }| {
             let mut error = CommandError::new(&code, format!("{action} on {self}"), reason.trim_end());
             error.next = next;
             error

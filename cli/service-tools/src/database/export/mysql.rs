@@ -24,7 +24,8 @@ pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, Too
 
     let help = Command::new(words[0]).arg("--help").output().map_err(|error| database.spawn_error(words[0], &error))?;
     let help = String::from_utf8_lossy(&help.stdout);
-    let supported_options = VERSION_DEPENDENT_OPTIONS.iter().filter(|(name, _)| help.contains(name)).map(|(_, option)| option);
+    let supported_options =
+        VERSION_DEPENDENT_OPTIONS.iter().filter(|(name, _)| help.contains(name)).map(|(_, option)| option);
     program.args(supported_options);
 
     for view in database.query(BROKEN_VIEWS)?.lines() {

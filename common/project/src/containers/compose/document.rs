@@ -102,7 +102,12 @@ impl Document {
     }
 
     /// The definitions that a service extends, followed by its own.
-    fn resolve_layers(&mut self, own_layer: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, DetectionError> {
+    fn resolve_layers(
+        &mut self,
+        own_layer: Layer,
+        source: &Source<'_>,
+        scope: &Scope,
+    ) -> Result<Vec<Layer>, DetectionError> {
         let mut layers = Vec::new();
         let mut layer = own_layer;
         while let Some(extends) = layer.node.get("extends") {

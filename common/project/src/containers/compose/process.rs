@@ -49,7 +49,8 @@ impl Translation<'_> {
                 Some((_, needs)) => {
                     return Err(DetectionError(format!("{cause} is not possible here: it needs {needs}")));
                 }
-                None if key.starts_with("x-") || HANDLED_KEYS.split_whitespace().any(|handled_key| handled_key == key) => {}
+                None if key.starts_with("x-")
+                    || HANDLED_KEYS.split_whitespace().any(|handled_key| handled_key == key) => {}
                 None => draft.notice(format!("{cause} has no effect here")),
             }
         }

@@ -87,12 +87,12 @@ impl Translation<'_> {
             // The first translation had no `--public`, so the file must still offer the service as a site.
             let is_offered =
                 self.running().count() == 1 || self.is_proxied(service) || self.publishes_http_port(service, |_| true);
-            let is_public = running
-                .is_public
-                .unwrap_or_else(|| self.publishes_http_port(service, |port| !port.is_local) || self.is_proxied(service));
-            let port = running
-                .port
-                .filter(|port| ports.is_empty() || ports.contains(port) || !self.publishes_http_port(service, |_| true));
+            let is_public = running.is_public.unwrap_or_else(|| {
+                self.publishes_http_port(service, |port| !port.is_local) || self.is_proxied(service)
+            });
+            let port = running.port.filter(|port| {
+                ports.is_empty() || ports.contains(port) || !self.publishes_http_port(service, |_| true)
+            });
             (is_public && (is_offered || !self.shares_variables)).then(|| site(service, port))
         });
 

@@ -91,7 +91,8 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
         let package = packages.get(name).filter(|package| !package.version.is_empty())?;
         let version = [package.version.as_slice(), &[0; 2]].concat();
-        let (minor, _) = (OLDEST_MINOR_VERSION..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
+        let (minor, _) =
+            (OLDEST_MINOR_VERSION..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
         Some((minor, &package.file))
     });
     let Some((limit, file)) = limits.min() else {
@@ -115,7 +116,9 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
         rest.split('.').next()?.parse::<u32>().ok()
     });
     // The newest version that fits, or else the nearest.
-    let best = minors.filter(|minor| *minor >= OLDEST_MINOR_VERSION).min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
+    let best = minors
+        .filter(|minor| *minor >= OLDEST_MINOR_VERSION)
+        .min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
     let is_open = |language: &Language| language.version == runtime::LATEST;
     if let Some(minor) = best
         && draft.language.as_ref().is_some_and(is_open)

@@ -48,7 +48,8 @@ pub(crate) fn add(
             && !used.is_installed
             && (used.wanted == wanted || tool.allows(&wanted, &range::numbers(&used.version)))
     });
-    let is_suitable = |now| newest_installed_version(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now));
+    let is_suitable =
+        |now| newest_installed_version(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now));
     if current.is_none() && toolchains.prefers_installed_at.is_some_and(is_suitable) {
         return false;
     }

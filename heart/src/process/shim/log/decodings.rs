@@ -27,8 +27,8 @@ impl Decoding {
     /// All different readings of `output`.
     pub(super) fn all_of(output: &[u8]) -> Vec<Self> {
         let mut decodings = vec![Self::without_control_codes(output)];
-        let decoders =
-            std::iter::repeat_n((&b"\\"[..], unescape_json as Decode), JSON_DEPTH).chain([(&b"%+"[..], unquote as Decode)]);
+        let decoders = std::iter::repeat_n((&b"\\"[..], unescape_json as Decode), JSON_DEPTH)
+            .chain([(&b"%+"[..], unquote as Decode)]);
         for (marks, decode) in decoders {
             if let Some(decoded) = decodings.last().and_then(|last| last.decoded(marks, decode)) {
                 decodings.push(decoded);

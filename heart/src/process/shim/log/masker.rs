@@ -49,8 +49,11 @@ impl Masker {
 
     /// Appends the held output up to `end`, with secrets masked.
     fn emit(&mut self, decodings: &[Decoding], end: usize, output: &mut Vec<u8>) {
-        let mut secrets: Vec<Range<usize>> =
-            decodings.iter().flat_map(|decoding| self.masks.find(decoding)).chain(once(0..self.covered_bytes)).collect();
+        let mut secrets: Vec<Range<usize>> = decodings
+            .iter()
+            .flat_map(|decoding| self.masks.find(decoding))
+            .chain(once(0..self.covered_bytes))
+            .collect();
         secrets.retain(|secret| secret.start < end);
         secrets.sort_unstable_by_key(|secret| secret.start);
 

@@ -251,8 +251,10 @@ impl Submission {
                 if values.has("update") {
                     step.arguments.push("--update".to_owned());
                 }
-                let answers =
-                    values.0.iter().filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER_FIELD_PREFIX)?)));
+                let answers = values
+                    .0
+                    .iter()
+                    .filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER_FIELD_PREFIX)?)));
                 answers.fold(step, |step, answer| step.option("set", &answer)).operands(&[values.get("recipe")])
             }
             Source::Image => self

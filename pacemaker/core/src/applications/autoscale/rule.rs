@@ -124,7 +124,11 @@ impl Scaler {
 
         self.overload.take_if(|last| now > last.expires && demand.requests < last.requests_per_second / 2);
         let for_latency = self.overload.map_or(0, |last| {
-            instances_for(demand.requests.saturating_mul(last.instance_count.into()), last.requests_per_second, SHRINK_PERCENT)
+            instances_for(
+                demand.requests.saturating_mul(last.instance_count.into()),
+                last.requests_per_second,
+                SHRINK_PERCENT,
+            )
         });
         let enough = needed_quantity(scaled, demand, SHRINK_PERCENT).0.max(for_latency).max(scale.min);
         let may_shrink = enough < quantity && !is_slow && !demand.is_partial;

@@ -254,7 +254,8 @@ impl State {
 
         // An attempt after a failure only adds what is missing.
         let backups = &self.cluster_backups;
-        let age_max = if backups.failure.is_some() { backups.every.unwrap_or(FRESH_COPY_AGE_MAX) } else { FRESH_COPY_AGE_MAX };
+        let age_max =
+            if backups.failure.is_some() { backups.every.unwrap_or(FRESH_COPY_AGE_MAX) } else { FRESH_COPY_AGE_MAX };
         let is_fresh = |copy: &DataCopy| {
             copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
         };

@@ -62,8 +62,9 @@ impl Backups {
 
     /// The nightly backups that pacemakers store, oldest first.
     fn nightly(&self) -> impl DoubleEndedIterator<Item = &Backup> {
-        self.ordinary_backups()
-            .filter(|backup| self.plan.is_none() && backup.requested_by.is_none() && backup.place == BackupLocation::Pacemakers)
+        self.ordinary_backups().filter(|backup| {
+            self.plan.is_none() && backup.requested_by.is_none() && backup.place == BackupLocation::Pacemakers
+        })
     }
 
     /// True if no backup was made since `slot`, and none has failed recently.

@@ -126,7 +126,8 @@ impl Backups {
             None => self.proven.is_some() || now.since(chain.since()) >= ARCHIVE_INTERVAL,
             Some(last) => {
                 let age = now.since(last.at);
-                let is_requested = newest.and_then(|backup| backup.requested_by.as_deref()).is_some_and(|by| by != POINT_AUTHOR);
+                let is_requested =
+                    newest.and_then(|backup| backup.requested_by.as_deref()).is_some_and(|by| by != POINT_AUTHOR);
                 let follows_backup = self.proven.as_ref().is_some_and(|proven| proven.at > last.at);
                 let is_due_after_backup = follows_backup && (is_requested || age >= ARCHIVE_INTERVAL);
                 let age_max = if last.failure.is_some() { RETRY_INTERVAL } else { RECOVERY_WINDOW };

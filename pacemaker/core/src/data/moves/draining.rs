@@ -71,10 +71,9 @@ impl State {
 
     /// True while a user moves files from a node.
     pub fn has_manual_move_from(&self, node: NodeId) -> bool {
-        self.applications
-            .values()
-            .flat_map(Application::orders)
-            .any(|order| order.moves().is_some_and(|moves| moves.from == node) && order.requested_by.as_deref() != Some(PLATFORM))
+        self.applications.values().flat_map(Application::orders).any(|order| {
+            order.moves().is_some_and(|moves| moves.from == node) && order.requested_by.as_deref() != Some(PLATFORM)
+        })
     }
 
     /// True while files are leaving a node, or its drain has files or standbys that can leave.

@@ -82,7 +82,8 @@ impl Candidates {
         let zones: Vec<Zone> = suitable.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let zone_best = suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
+            let zone_best =
+                suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
             best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
 
@@ -105,7 +106,8 @@ impl Candidates {
                 candidate.changed = Generation(0);
             }
 
-            let zone_best = suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
+            let zone_best =
+                suitable.best_node_in_zone(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
             best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
 

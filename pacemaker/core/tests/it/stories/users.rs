@@ -266,7 +266,7 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
             subject: subject.to_owned(),
             is_verified,
             groups: groups.iter().map(|&group| group.to_owned()).collect::<BTreeSet<_>>(),
-            said: Digest::of(output.as_bytes()),
+            token_digest: Digest::of(output.as_bytes()),
         })
     };
 

@@ -14,7 +14,13 @@ const SKEWED_WRITE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Moves the leader's clock and then a follower's forward and back, and makes them too fast and too slow.
 pub(super) async fn set_clocks(world: &World) {
-    for (offset, rate) in [(DAY_MILLIS, 0), (-DAY_MILLIS, 0), (-DAY_MILLIS, DRIFT_MILLIS_PER_SECOND), (DAY_MILLIS, -DRIFT_MILLIS_PER_SECOND), (0, 0)] {
+    for (offset, rate) in [
+        (DAY_MILLIS, 0),
+        (-DAY_MILLIS, 0),
+        (-DAY_MILLIS, DRIFT_MILLIS_PER_SECOND),
+        (DAY_MILLIS, -DRIFT_MILLIS_PER_SECOND),
+        (0, 0),
+    ] {
         let leader = world.some_leader().await;
         let follower = world.random.pick(&world.others(&[leader]));
         let leaders_before = world.checker.leaders();

@@ -14,7 +14,10 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_raft::StateCopy;
 
-use super::{AuthorityKey, BackupIndex, FORMAT, INDEX_FILE, AUTHORITY_SEAL_NAME, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY, STATE_FILE, sealer_of, signature};
+use super::{
+    AUTHORITY_SEAL_NAME, AuthorityKey, BackupIndex, FORMAT, INDEX_FILE, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY,
+    STATE_FILE, sealer_of, signature,
+};
 use crate::auth::authority::{Authority, AuthorityError};
 use crate::storage::blobs::package_path;
 
@@ -94,7 +97,8 @@ impl ClusterBackup {
         };
 
         let missing: BTreeSet<Digest> =
-            serde_json::from_slice(&small_file(Some(Ok(last_file)), MISSING_PACKAGES_FILE)?).map_err(|_| BackupError::Incomplete)?;
+            serde_json::from_slice(&small_file(Some(Ok(last_file)), MISSING_PACKAGES_FILE)?)
+                .map_err(|_| BackupError::Incomplete)?;
         // Each package of the state that is not in the archive must be listed as missing, or as next to the archive.
         if &missing | &index.packages != unread_packages {
             return Err(BackupError::Incomplete);
@@ -140,9 +144,9 @@ impl ClusterBackup {
     pub fn authority(&self, passphrase: Option<&Secret>) -> Result<Authority, BackupError> {
         let key = match (&self.index.key, passphrase) {
             (AuthorityKey::Plain(key), _) => key.reveal().to_owned(),
-            (AuthorityKey::Locked(locked), Some(passphrase)) => {
-                sealer_of(passphrase, &locked.salt)?.open(AUTHORITY_SEAL_NAME, &locked.key.0).map_err(|_| BackupError::Passphrase)?
-            }
+            (AuthorityKey::Locked(locked), Some(passphrase)) => sealer_of(passphrase, &locked.salt)?
+                .open(AUTHORITY_SEAL_NAME, &locked.key.0)
+                .map_err(|_| BackupError::Passphrase)?,
             (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
         };
 

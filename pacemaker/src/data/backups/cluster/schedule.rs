@@ -20,7 +20,9 @@ use pacemaker_core::records::cluster::ClusterBackup;
 use super::fetch::{OpenedBackup, packages_of, read_archive};
 use super::read::BackupError;
 use super::write::{BackupWriter, Snapshot, head, tail};
-use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES_DIRECTORY, archive_object, folder, is_archive, package_object};
+use super::{
+    ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES_DIRECTORY, archive_object, folder, is_archive, package_object,
+};
 use crate::data::BackupRunner;
 use crate::data::bucket::BucketStore;
 use crate::duties::runner::{AttemptOutcome, Duty};

@@ -12,7 +12,10 @@ use node::tls::wall_clock;
 use pacemaker_raft::{Proposer, Replica};
 use parking_lot::Mutex;
 
-use super::{AuthorityKey, BackupIndex, INDEX_FILE, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY, STATE_FILE, WHOLE_FORMAT, signature};
+use super::{
+    AuthorityKey, BackupIndex, INDEX_FILE, MISSING_PACKAGES_FILE, PACKAGES_DIRECTORY, STATE_FILE, WHOLE_FORMAT,
+    signature,
+};
 use crate::auth::authority::Authority;
 use crate::services::Content;
 use crate::storage::blobs::{Packages, PinGuard};

@@ -5,7 +5,7 @@ use std::io;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{Change, Record, RECORD_TTL_SECONDS, Zone, refusal};
+use super::{Change, RECORD_TTL_SECONDS, Record, Zone, refusal};
 
 const API_URL: &str = "https://api.cloudflare.com/client/v4";
 

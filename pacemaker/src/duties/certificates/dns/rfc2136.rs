@@ -12,7 +12,7 @@ use hickory_proto::rr::{self, RData, RecordSet, TSigner};
 use node::tls::wall_clock;
 
 use super::name_servers::{address_of, exchange, name};
-use super::{Change, Record, RECORD_TTL_SECONDS, Zone};
+use super::{Change, RECORD_TTL_SECONDS, Record, Zone};
 
 /// How far the server's clock may differ, in seconds, as RFC 8945 recommends.
 const FUDGE_SECONDS: u16 = 300;

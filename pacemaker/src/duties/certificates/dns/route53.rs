@@ -5,7 +5,7 @@ use std::io;
 use quick_xml::escape::escape;
 use reqwest::Method;
 
-use super::{Change, Record, RECORD_TTL_SECONDS, Zone};
+use super::{Change, RECORD_TTL_SECONDS, Record, Zone};
 use crate::aws::{AwsRequest, texts};
 
 const API_URL: &str = "https://route53.amazonaws.com";

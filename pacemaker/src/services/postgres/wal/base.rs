@@ -35,8 +35,10 @@ impl WalReader {
         let start_query = format!("SELECT ({start_call} - '0/0')::bigint");
         let start = number(&self.row(&start_query).await?, 0) / self.segment_bytes * self.segment_bytes;
 
-        let parts =
-            query(&self.client, FILES_QUERY, &[]).await?.into_iter().flat_map(|file| split_into_parts(file.get(0), number(&file, 1)));
+        let parts = query(&self.client, FILES_QUERY, &[])
+            .await?
+            .into_iter()
+            .flat_map(|file| split_into_parts(file.get(0), number(&file, 1)));
         let reader = self.clone();
         let files = stream::iter(parts).map(move |part| {
             let reader = reader.clone();

@@ -62,7 +62,14 @@ impl UnnamedFile {
     fn begin(store: Store) -> io::Result<Self> {
         let name = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
         let path = store.inner.directory.join(PARTIAL_DIRECTORY).join(name);
-        Ok(Self { file: File::create_new(&path)?, store, path, hasher: Hasher::default(), length: 0, checked_length: 0 })
+        Ok(Self {
+            file: File::create_new(&path)?,
+            store,
+            path,
+            hasher: Hasher::default(),
+            length: 0,
+            checked_length: 0,
+        })
     }
 
     fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {

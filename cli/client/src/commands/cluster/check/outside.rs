@@ -87,7 +87,12 @@ pub(super) async fn request_trial_page(node: &Node, url: &str) -> Result<(), Str
 
 /// Connects to the port of an instance, which the firewall should refuse. If the firewall admits this computer, the
 /// finding relies on what the cluster reports. The error in `firewall` says why it could not be read.
-pub(super) async fn check_instance_port(node: &Node, port: u16, nodes: &[Node], firewall: Result<&NetworkView, &str>) -> Finding {
+pub(super) async fn check_instance_port(
+    node: &Node,
+    port: u16,
+    nodes: &[Node],
+    firewall: Result<&NetworkView, &str>,
+) -> Finding {
     let allowed = firewall.map_or(&[][..], |view| &view.allowed);
     let is_admitted = |source: IpAddr| {
         allowed.iter().any(|network| network.contains(source))

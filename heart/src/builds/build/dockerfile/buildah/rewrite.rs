@@ -239,7 +239,8 @@ impl Rewriter<'_> {
     fn refuse_on_oldest(&mut self, line: usize, feature: &str) {
         let installed = self.inputs.version;
         if installed <= OLDEST_VERSION {
-            let reason = format!("buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES_ADVICE}");
+            let reason =
+                format!("buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES_ADVICE}");
             self.refuse(line, reason);
         }
     }
