@@ -257,7 +257,8 @@ impl InstanceTypeSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StaticFiles {
     /// The type whose hostnames have them.
-    pub of: InstanceTypeName,
+    #[serde(rename = "of")]
+    pub owner_type: InstanceTypeName,
     /// The directory for each beginning of a URL's path, which does not end with a slash.
     pub directories: BTreeMap<String, String>,
 }

@@ -70,7 +70,7 @@ enum Hardware {
     /// A clock that can be set.
     Clock,
     /// See [`NamespaceCluster::start_realistic`].
-    Lifelike {
+    Realistic {
         mebibytes: u64,
     },
 }
@@ -80,7 +80,7 @@ impl Hardware {
         match self {
             Self::Plain => Ok(()),
             Self::Clock => machine.set_fault(Fault::Clock, 0),
-            Self::Lifelike { mebibytes } => machine.make_realistic(mebibytes),
+            Self::Realistic { mebibytes } => machine.make_realistic(mebibytes),
         }
     }
 }
@@ -440,7 +440,7 @@ impl Drop for NamespaceCluster {
     /// Stops all processes. Keeps the directory if the test has failed.
     fn drop(&mut self) {
         let machines: Vec<u8> = (1..=self.network.machines()).collect();
-        if !self.has_passed && matches!(self.hardware, Hardware::Lifelike { .. }) {
+        if !self.has_passed && matches!(self.hardware, Hardware::Realistic { .. }) {
             self.keep_logs();
         }
 

@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 pub const VIEW: Endpoint<(), NoQuery, (), Json<AccountView>> =
     Endpoint::get("/v1/account", "read the account", "Show your sessions, and whether you have a second factor")
         .access(Access::Authenticated)
-        .fresh();
+        .linearizable();
 
 /// End one of your sessions.
 pub const END_SESSION: Endpoint<TokenId, NoQuery, (), ()> =

@@ -35,18 +35,18 @@ pub const DEPLOY: Endpoint<(), NoQuery, Json<DeployRequest>, Json<JobStarted>> =
     Endpoint::post("/v1/deployments", "deploy", "Deploy a source that was uploaded before")
         .success_status(202)
         .role(UserRole::Developer)
-        .anywhere()
-        .compared();
+        .in_any_scope()
+        .with_dry_run();
 
 /// List the applications of one workspace or of all.
 pub const LIST: Endpoint<(), ApplicationFilter, (), Json<Vec<ApplicationView>>> =
     Endpoint::get("/v1/applications", "list the applications", "List the applications of one workspace or of all")
-        .fresh()
-        .anywhere();
+        .linearizable()
+        .in_any_scope();
 
 /// Show an application.
 pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ApplicationView>> =
-    Endpoint::get("/v1/applications/{application}", "read the application", "Show an application").fresh();
+    Endpoint::get("/v1/applications/{application}", "read the application", "Show an application").linearizable();
 
 /// Delete an application with all its versions.
 pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::delete(
@@ -74,7 +74,7 @@ pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = End
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Replace the processes of the current version with new ones.
 pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -84,7 +84,7 @@ pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endp
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Deploy the current version's package to another workspace, without building it again.
 pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStarted>> = Endpoint::post(
@@ -94,7 +94,7 @@ pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStar
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Build the source of the current version again, and deploy the result.
 pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<JobStarted>> = Endpoint::post(
@@ -104,7 +104,7 @@ pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<J
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Change how many instances of the current version run.
 pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<ApplicationView>> = Endpoint::put(
@@ -113,7 +113,7 @@ pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<Appli
     "Change how many instances of the current release run",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Start, stop, promote or deregister a version.
 pub const ACT_ON_VERSION: Endpoint<(ApplicationId, VersionNumber, VersionAction), NoQuery, (), Json<JobStarted>> =
@@ -124,7 +124,7 @@ pub const ACT_ON_VERSION: Endpoint<(ApplicationId, VersionNumber, VersionAction)
     )
     .success_status(202)
     .role(UserRole::Developer)
-    .compared();
+    .with_dry_run();
 
 /// Filters for the list of applications.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -418,7 +418,8 @@ pub struct ServiceView {
     /// The version of its managed server, if that runs a toolchain.
     pub version: Option<String>,
     /// The application that owns the service, if it is a different application.
-    pub of: Option<ApplicationName>,
+    #[serde(rename = "of")]
+    pub belongs_to: Option<ApplicationName>,
     /// The backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupView>,

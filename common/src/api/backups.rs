@@ -29,7 +29,7 @@ pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = End
     "upload the backup",
     "Store a downloaded backup or an export as a backup of a service for a week, so that it can be restored",
 )
-.waits()
+.long_running()
 .without_idempotency_key()
 .role(UserRole::Developer);
 

@@ -34,7 +34,7 @@ pub const UNKNOWN: Endpoint<(), NoQuery, (), Json<UnknownBackups>> = Endpoint::g
      backup that it was recovered from",
 )
 .role(UserRole::Admin)
-.fresh();
+.linearizable();
 
 /// Add an unknown backup to a service.
 pub const ADOPT: Endpoint<(), NoQuery, Json<AdoptRequest>, Json<OrderAccepted>> = Endpoint::post(

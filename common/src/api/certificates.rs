@@ -19,7 +19,7 @@ pub const FOR_ROUTERS: Endpoint<(), WatchQuery, (), Watch<Certificates>> = Endpo
     "Watch the certificates of hostnames, with their keys; for routers",
 )
 .access(Access::Roles(&[Role::Router]))
-.waits();
+.long_running();
 
 /// List the certificates, and the hostnames without one.
 pub const LIST: Endpoint<(), NoQuery, (), Json<CertificatesView>> = Endpoint::get(
@@ -27,7 +27,7 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<CertificatesView>> = Endpoint::ge
     "list the certificates",
     "List the certificates of hostnames, without their keys, and the reasons for missing ones",
 )
-.fresh();
+.linearizable();
 
 /// Add a certificate.
 pub const ADD: Endpoint<(), NoQuery, Json<NewCertificate>, Json<CertificateView>> = Endpoint::post(

@@ -12,8 +12,8 @@ use crate::time::Timestamp;
 /// List the changes that users and programs have made, newest first.
 pub const LIST: Endpoint<(), ChangeFilter, (), Json<Vec<ChangeView>>> =
     Endpoint::get("/v1/changes", "list the changes", "List the entries of the audit log, newest first")
-        .anywhere()
-        .fresh();
+        .in_any_scope()
+        .linearizable();
 
 /// Filters for the audit log.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]

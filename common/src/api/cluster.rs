@@ -25,7 +25,7 @@ pub const DOCUMENT: Endpoint<(), NoQuery, (), AnyJson> =
 
 /// Show an overview of the cluster.
 pub const VIEW: Endpoint<(), NoQuery, (), Json<ClusterView>> =
-    Endpoint::get("/v1/cluster", "describe the cluster", "Show an overview of the cluster").anywhere();
+    Endpoint::get("/v1/cluster", "describe the cluster", "Show an overview of the cluster").in_any_scope();
 
 /// Show the newest protocol version that every pacemaker and every live heart has.
 pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolView>> = Endpoint::get(
@@ -33,7 +33,7 @@ pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolView>> = Endpoint::ge
     "read the cluster's protocol version",
     "Show the newest protocol version that every pacemaker and every live heart has",
 )
-.anywhere();
+.in_any_scope();
 
 /// The protocol version that a whole cluster has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -16,7 +16,7 @@ pub const DOWNLOAD: Endpoint<(), NoQuery, (), Octets> = Endpoint::get(
     "Download a backup of the cluster as a tar archive; it contains the key to all secrets",
 )
 .role(UserRole::Admin)
-.waits();
+.long_running();
 
 /// List the backups in the bucket.
 pub const LIST: Endpoint<(), NoQuery, (), Json<ClusterBackupsView>> = Endpoint::get(
@@ -25,7 +25,7 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<ClusterBackupsView>> = Endpoint::
     "List the cluster's own backups in the bucket, and their schedule",
 )
 .role(UserRole::Admin)
-.fresh();
+.linearizable();
 
 /// Order a backup into the bucket.
 pub const CREATE: Endpoint<(), NoQuery, Json<ClusterBackupRequest>, ()> = Endpoint::post(

@@ -12,7 +12,8 @@ use crate::time::{Span, Timestamp};
 
 /// List the crons of an application.
 pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<CronView>>> =
-    Endpoint::get("/v1/applications/{application}/crons", "list the crons", "List the crons of an application").fresh();
+    Endpoint::get("/v1/applications/{application}/crons", "list the crons", "List the crons of an application")
+        .linearizable();
 
 /// Add a cron to those of the manifest.
 pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::post(
@@ -21,7 +22,7 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::p
     "Add a cron to those of the manifest; deployments and rollbacks keep it",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Remove a cron that was added.
 pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
@@ -30,7 +31,7 @@ pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endp
     "Remove a cron that is not from the manifest",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Suspend a cron.
 pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> =
@@ -51,7 +52,7 @@ pub const RUNS: Endpoint<ApplicationId, RunFilter, (), Json<Vec<CronRunView>>> =
     "list the cron runs",
     "List the runs of an application's crons, newest first",
 )
-.fresh();
+.linearizable();
 
 /// Run a cron now.
 pub const START: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, Json<CronRunView>> =
@@ -61,7 +62,7 @@ pub const START: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, Json<CronRu
 
 /// Show a run of a cron.
 pub const RUN: Endpoint<RunId, NoQuery, (), Json<CronRunView>> =
-    Endpoint::get("/v1/cron-runs/{run}", "read the cron run", "Show a run of a cron").fresh();
+    Endpoint::get("/v1/cron-runs/{run}", "read the cron run", "Show a run of a cron").linearizable();
 
 /// Read the log of a run: the headers and the beginning of the body of the last response, stored by the pacemaker that
 /// sent the request, or the output of the command.
@@ -70,8 +71,8 @@ pub const RUN_LOG: Endpoint<RunId, RunLogQuery, (), Text> = Endpoint::get(
     "read the cron run's log",
     "Read the log of a run: the headers and the beginning of the body of the response, or the output of the command",
 )
-.fresh()
-.waits()
+.linearizable()
+.long_running()
 .response_headers(&[LOG_OFFSET, LOG_END]);
 
 /// Filters for the list of runs.

@@ -18,7 +18,7 @@ pub const SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<Defined>>
     "Override keys of the manifest, or change the image",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// The values of the keys that can be overridden, by instance type.
 pub const VALUES: Endpoint<ApplicationId, NoQuery, (), Json<Overrides>> = Endpoint::get(
@@ -36,7 +36,7 @@ pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, J
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Stop the instances and crons of an application, and keep its files and quantities.
 pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -46,14 +46,14 @@ pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoin
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Start a stopped application.
 pub const START: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> =
     Endpoint::post("/v1/applications/{application}/start", "start the application", "Start a stopped application")
         .success_status(202)
         .role(UserRole::Developer)
-        .compared();
+        .with_dry_run();
 
 /// Take an application to another workspace, with its settings, data and domains.
 pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<JobStarted>> = Endpoint::post(
@@ -63,7 +63,7 @@ pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<J
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Bring back an application that was deleted within the last week, with its data.
 pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json<JobStarted>> = Endpoint::post(
@@ -73,7 +73,7 @@ pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json
 )
 .success_status(202)
 .role(UserRole::Operator)
-.compared();
+.with_dry_run();
 
 /// Change the variables and the data that previews get.
 pub const SET_PREVIEWS: Endpoint<ApplicationId, NoQuery, Json<PreviewsRequest>, Json<Defined>> = Endpoint::post(
@@ -82,7 +82,7 @@ pub const SET_PREVIEWS: Endpoint<ApplicationId, NoQuery, Json<PreviewsRequest>, 
     "Change the variables and the data that previews get",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// A request to override keys of the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,7 +18,7 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<DnsZoneView>>> = Endpoint::ge
     "list the DNS zones",
     "List the DNS zones in which the cluster can create records",
 )
-.fresh();
+.linearizable();
 
 /// Set the provider of a zone.
 pub const SET: Endpoint<HostPattern, NoQuery, Json<DnsZoneRequest>, ()> = Endpoint::put(

@@ -23,15 +23,15 @@ pub const EXPORT: Endpoint<(), ApplicationFilter, (), Json<Document>> = Endpoint
     "Export the definitions of the applications of a workspace, or of one",
 )
 .role(UserRole::Developer)
-.anywhere()
-.fresh();
+.in_any_scope()
+.linearizable();
 
 /// Make applications match their definitions.
 pub const APPLY: Endpoint<(), NoQuery, Json<ApplyRequest>, Json<Defined>> =
     Endpoint::post("/v1/definitions", "apply the definitions", "Make applications match their definitions")
         .role(UserRole::Developer)
-        .compared()
-        .anywhere();
+        .with_dry_run()
+        .in_any_scope();
 
 /// A request to apply a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

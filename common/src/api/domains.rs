@@ -21,7 +21,7 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<DomainView>>> = En
     "list the domains",
     "List the hostnames of an application, with their certificates",
 )
-.fresh();
+.linearizable();
 
 /// Add a domain to an application.
 pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, ()> = Endpoint::put(
@@ -30,7 +30,7 @@ pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, 
     "Add a hostname to an application, in addition to those in its manifest",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Remove a domain from an application.
 pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endpoint::delete(
@@ -39,7 +39,7 @@ pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endp
     "Remove a hostname from an application",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Check whether a domain resolves to the cluster's routers.
 pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<DomainChecked>> = Endpoint::post(

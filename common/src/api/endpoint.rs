@@ -279,7 +279,7 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
 
     /// Admits everyone who has the role anywhere. The endpoint itself limits what they see and do.
     #[must_use]
-    pub const fn anywhere(mut self) -> Self {
+    pub const fn in_any_scope(mut self) -> Self {
         if let Access::User(role) = self.access {
             self.access = Access::Anywhere(role);
         }
@@ -296,21 +296,21 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
 
     /// Makes the response include every change acknowledged before the request.
     #[must_use]
-    pub const fn fresh(mut self) -> Self {
+    pub const fn linearizable(mut self) -> Self {
         self.is_fresh = true;
         self
     }
 
     /// Adds a dry run and a comparison. Its handler must have no effects but the commands that it proposes.
     #[must_use]
-    pub const fn compared(mut self) -> Self {
+    pub const fn with_dry_run(mut self) -> Self {
         self.is_compared = true;
         self
     }
 
     /// Lets the endpoint wait or stream. It must then enforce its own time limits.
     #[must_use]
-    pub const fn waits(mut self) -> Self {
+    pub const fn long_running(mut self) -> Self {
         self.waits = true;
         self
     }
@@ -319,7 +319,7 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
     #[must_use]
     pub const fn waits_up_to(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
-        self.waits()
+        self.long_running()
     }
 
     /// Accepts an `Idempotency-Key`. Call this after [`Self::access`], which turns the key off.

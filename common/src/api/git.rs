@@ -21,8 +21,8 @@ pub const REFERENCES: Endpoint<(WorkspaceStub, String), ServiceQuery, (), Octets
     "Report the current commit; git asks for it before it pushes to the URL without `/info/refs`",
 )
 .role(UserRole::Developer)
-.anywhere()
-.waits();
+.in_any_scope()
+.long_running();
 
 /// Deploy the commit that git pushes.
 pub const RECEIVE: Endpoint<(WorkspaceStub, String), NoQuery, Octets, Octets> = Endpoint::post(
@@ -31,8 +31,8 @@ pub const RECEIVE: Endpoint<(WorkspaceStub, String), NoQuery, Octets, Octets> = 
     "Deploy the commit that git pushes, and reject the push if that fails",
 )
 .role(UserRole::Developer)
-.anywhere()
-.waits()
+.in_any_scope()
+.long_running()
 .without_idempotency_key();
 
 /// The query of git's first request.

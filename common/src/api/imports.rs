@@ -14,7 +14,7 @@ pub const BEGIN: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<Import
     "Create an empty database next to that of a MySQL service; \
      `pm service client import SERVICE --database NAME` loads a dump into it",
 )
-.waits()
+.long_running()
 .role(UserRole::Developer);
 
 /// Move the loaded tables into the live database.
@@ -23,7 +23,7 @@ pub const FINISH: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> =
     "finish the import",
     "Move everything that was loaded into the live database; tables that it replaces are kept for a week",
 )
-.waits()
+.long_running()
 .role(UserRole::Developer)
 .success_status(200);
 

@@ -12,14 +12,14 @@ use crate::id::InstanceId;
 /// Read an instance's log from its node.
 pub const LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> =
     Endpoint::get("/v1/instances/{instance}/log", "read the instance's log", "Read the log of an instance")
-        .waits()
+        .long_running()
         .headers(&[RequestHeader { name: LOG_TIMES, is_required: false }])
         .response_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 
 /// Read an instance's log directly from the heart that stores the log.
 pub const HEART_LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> =
     Endpoint::get("/v1/heart/instances/{instance}/log", "read the instance's log", "Read the log of an instance")
-        .waits()
+        .long_running()
         .headers(&[RequestHeader { name: LOG_TIMES, is_required: false }])
         .response_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 

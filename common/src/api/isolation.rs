@@ -12,7 +12,7 @@ use crate::isolation::Confinement;
 /// Show the isolation of applications.
 pub const VIEW: Endpoint<(), NoQuery, (), Json<IsolationView>> =
     Endpoint::get("/v1/cluster/isolation", "read the isolation of applications", "Show the isolation of applications")
-        .fresh();
+        .linearizable();
 
 /// Change the isolation of applications.
 pub const CHANGE: Endpoint<(), NoQuery, Json<IsolationChange>, ()> = Endpoint::post(

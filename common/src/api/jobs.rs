@@ -13,11 +13,11 @@ use crate::rights::UserRole;
 
 /// List jobs, newest first.
 pub const LIST: Endpoint<(), JobFilter, (), Json<Vec<Job>>> =
-    Endpoint::get("/v1/jobs", "list the jobs", "List jobs, newest first").fresh().anywhere();
+    Endpoint::get("/v1/jobs", "list the jobs", "List jobs, newest first").linearizable().in_any_scope();
 
 /// Show a job.
 pub const VIEW: Endpoint<JobId, WatchQuery, (), Watch<JobView>> =
-    Endpoint::get("/v1/jobs/{job}", "read the job", "Show a job").fresh().waits();
+    Endpoint::get("/v1/jobs/{job}", "read the job", "Show a job").linearizable().long_running();
 
 /// Abort a job.
 pub const ABORT: Endpoint<JobId, NoQuery, (), ()> =
@@ -34,7 +34,7 @@ pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endp
 /// Read the log of a job.
 pub const LOG: Endpoint<JobId, JobLogQuery, (), Text> =
     Endpoint::get("/v1/jobs/{job}/log", "read the job's log", "Read the log of a job")
-        .waits()
+        .long_running()
         .response_headers(&[LOG_OFFSET, LOG_END]);
 
 /// Append to the log of a job. For builders, and for pacemakers that forward their output.

@@ -14,7 +14,7 @@ pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<KeepRequest>, Json<KeepC
     "Change the paths that an application keeps in addition to those in its manifest",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// A request to keep paths, or to stop keeping them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -15,7 +15,7 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<LogDrainView>>> = 
     "list the log drains",
     "List the log drains of an application, with what could not be sent",
 )
-.fresh();
+.linearizable();
 
 /// Add a log drain to an application. Adding the same URL again changes nothing.
 pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrainId>> = Endpoint::post(
@@ -25,7 +25,7 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrain
 )
 .success_status(201)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Remove a log drain. Lines that wait for it are not sent.
 pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpoint::delete(
@@ -34,7 +34,7 @@ pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpo
     "Remove a log drain from an application",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// The request to add a log drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,7 +18,7 @@ pub const SEARCH: Endpoint<ApplicationId, LogSearch, (), Text> = Endpoint::get(
     "Search an application's logs or requests. Each line of the response is a JSON object, oldest first: \
      a line with `time`, `instance`, `type`, `version` and `line`, or a `warning` about logs that are missing",
 )
-.waits();
+.long_running();
 
 /// Search the logs that a heart stores.
 pub const HEART_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> =

@@ -13,7 +13,7 @@ pub const PLAN: Endpoint<(), NoQuery, (), Json<Vec<InstanceMove>>> = Endpoint::g
     "plan how to spread the instances",
     "List the moves that would spread the instances evenly",
 )
-.fresh();
+.linearizable();
 
 /// Replace an instance by one on another node. It stops once its replacement serves, and stays if that fails.
 pub const START: Endpoint<(), NoQuery, Json<InstanceMoveRequest>, ()> =
@@ -35,7 +35,7 @@ pub const LOSS: Endpoint<NodeId, NoQuery, (), Json<NodeLoss>> = Endpoint::get(
     "simulate the loss of the node",
     "Show what would happen if a node were lost now",
 )
-.fresh();
+.linearizable();
 
 /// The request to move an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

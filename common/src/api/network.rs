@@ -17,7 +17,7 @@ pub const VIEW: Endpoint<(), NoQuery, (), Json<NetworkView>> = Endpoint::get(
     "read the settings of the network",
     "Show the firewall, the encryption and the address records",
 )
-.fresh();
+.linearizable();
 
 /// Change the firewall, the encryption or the address records.
 pub const CHANGE: Endpoint<(), NoQuery, Json<NetworkChange>, ()> = Endpoint::post(
@@ -35,7 +35,9 @@ pub const SET_ADDRESSES: Endpoint<NodeId, NoQuery, Json<PublicAddresses>, ()> = 
 
 /// Watch the tunnels of all nodes.
 pub const MESH: Endpoint<(), WatchQuery, (), Watch<Mesh>> =
-    Endpoint::get("/v1/tunnels", "watch the tunnels", "Watch the tunnels of all nodes").access(Access::Node).waits();
+    Endpoint::get("/v1/tunnels", "watch the tunnels", "Watch the tunnels of all nodes")
+        .access(Access::Node)
+        .long_running();
 
 /// Report the state of a node's tunnel.
 pub const REPORT_TUNNEL: Endpoint<NodeId, NoQuery, Json<TunnelStatus>, ()> =

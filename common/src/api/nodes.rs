@@ -16,7 +16,7 @@ use crate::time::{Span, Timestamp};
 
 /// List the nodes.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<NodeEntry>>> =
-    Endpoint::get("/v1/nodes", "list the nodes", "List the nodes").fresh();
+    Endpoint::get("/v1/nodes", "list the nodes", "List the nodes").linearizable();
 
 /// Register a node, or update it.
 pub const REGISTER: Endpoint<(), NoQuery, Json<NodeDescription>, Json<NodeRegistered>> =
@@ -26,7 +26,7 @@ pub const REGISTER: Endpoint<(), NoQuery, Json<NodeDescription>, Json<NodeRegist
 
 /// Show a node.
 pub const VIEW: Endpoint<NodeId, NoQuery, (), Json<NodeView>> =
-    Endpoint::get("/v1/nodes/{node}", "read the node", "Show a node").fresh();
+    Endpoint::get("/v1/nodes/{node}", "read the node", "Show a node").linearizable();
 
 /// Remove a node. Its certificate is refused from then on.
 pub const DELETE: Endpoint<NodeId, NodeRemoval, (), ()> =
@@ -60,7 +60,7 @@ pub const SHUTDOWN: Endpoint<(), NoQuery, Json<ShutdownNotice>, Json<ShutdownPro
 pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> =
     Endpoint::get("/v1/nodes/{node}/assignment", "watch the node's assignment", "Watch what a node should run")
         .access(Access::Roles(&[Role::Heart]))
-        .waits();
+        .long_running();
 
 /// Report what a node is running.
 pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =

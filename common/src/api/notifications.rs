@@ -11,21 +11,21 @@ use crate::user::UserName;
 
 /// List the channels that the caller may see.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> =
-    Endpoint::get("/v1/channels", "list the channels", "List the channels for notifications").anywhere();
+    Endpoint::get("/v1/channels", "list the channels", "List the channels for notifications").in_any_scope();
 
 /// Add a channel. Its scope decides which role the caller needs.
 pub const ADD: Endpoint<(), NoQuery, Json<NewChannel>, Json<ChannelView>> =
     Endpoint::post("/v1/channels", "add the channel", "Add a channel for notifications")
         .success_status(201)
         .role(UserRole::Viewer)
-        .anywhere();
+        .in_any_scope();
 
 /// Remove a channel, with the messages that wait for it.
 pub const REMOVE: Endpoint<ChannelId, NoQuery, (), ()> =
     Endpoint::delete("/v1/channels/{channel}", "remove the channel", "Remove a channel for notifications")
         .success_status(204)
         .role(UserRole::Viewer)
-        .anywhere();
+        .in_any_scope();
 
 /// Send a test message, and wait until the receiver has accepted it.
 pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> =
@@ -33,7 +33,7 @@ pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> =
         .without_idempotency_key()
         .success_status(204)
         .role(UserRole::Viewer)
-        .anywhere();
+        .in_any_scope();
 
 /// Set the server that sends all email.
 pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> =
@@ -45,7 +45,7 @@ pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> =
 pub const HEARTBEAT: Endpoint<(), NoQuery, (), Json<HeartbeatView>> =
     Endpoint::get("/v1/heartbeat", "show the heartbeat", "Show the monitor that the cluster calls every minute")
         .role(UserRole::Admin)
-        .fresh();
+        .linearizable();
 
 /// Set or end the heartbeat.
 pub const SET_HEARTBEAT: Endpoint<(), NoQuery, Json<HeartbeatRequest>, ()> = Endpoint::put(

@@ -16,8 +16,8 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<OfferView>>> = Endpoint::get(
     "list the offers",
     "List the services that administrators offer; those that need no server are always available",
 )
-.fresh()
-.anywhere();
+.linearizable()
+.in_any_scope();
 
 /// Create or change an offer.
 pub const PUT: Endpoint<PluginName, NoQuery, Json<Offer>, ()> = Endpoint::put(

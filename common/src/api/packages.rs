@@ -64,7 +64,7 @@ pub const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> =
 pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
     Endpoint::get("/v1/packages/{digest}", "download the package", "Download a package, or the rest of it")
         .access(TRANSFER_NODES)
-        .waits()
+        .long_running()
         .headers(&[RequestHeader { name: "range", is_required: false }])
         .or(PARTIAL);
 
@@ -75,7 +75,7 @@ pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
     "Upload a package, or the part of it that starts at `Upload-Offset`",
 )
 .access(SENDERS)
-.waits()
+.long_running()
 .headers(UPLOAD_HEADERS)
 .or(UPLOAD_REPLIES)
 .success_status(200);
@@ -87,7 +87,7 @@ pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Json<SourceView>> = Endpo
     "List the parts of the application's newest source package",
 )
 .role(UserRole::Developer)
-.fresh();
+.linearizable();
 
 /// Upload a package that consists mostly of parts of another source of the application.
 pub const ASSEMBLE: Endpoint<(ApplicationId, Digest), NoQuery, Octets, ()> = Endpoint::put(
@@ -97,7 +97,7 @@ pub const ASSEMBLE: Endpoint<(ApplicationId, Digest), NoQuery, Octets, ()> = End
      a line with a Recipe in JSON, followed by the new bytes",
 )
 .role(UserRole::Developer)
-.waits()
+.long_running()
 .without_idempotency_key()
 .success_status(201);
 

@@ -24,7 +24,7 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ProtectionView>> = End
     "show the protection",
     "Show whether an application is protected, and its points to return to",
 )
-.fresh();
+.linearizable();
 
 /// Protect an application.
 pub const BEGIN: Endpoint<ApplicationId, NoQuery, Json<Approvers>, ()> = Endpoint::put(
@@ -50,7 +50,7 @@ pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<Job
 )
 .role(UserRole::Developer)
 .success_status(202)
-.compared();
+.with_dry_run();
 
 /// Replace the approvers.
 pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> =
@@ -64,7 +64,7 @@ pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoin
     "List the requests that wait for an approver, or have been approved and not repeated yet",
 )
 .access(Access::Authenticated)
-.fresh();
+.linearizable();
 
 /// Approve a request. It takes the credentials of a login, because no token is enough.
 pub const APPROVE: Endpoint<u64, NoQuery, Json<LogInRequest>, ()> =

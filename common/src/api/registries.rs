@@ -12,7 +12,7 @@ use crate::secret::Secret;
 pub const LIST: Endpoint<WorkspaceStub, NoQuery, (), Json<Vec<RegistryView>>> =
     Endpoint::get("/v1/workspaces/{workspace}/registries", "list the registries", "List the registries of a workspace")
         .role(UserRole::Developer)
-        .fresh();
+        .linearizable();
 
 /// Add a registry to a workspace, or replace its login.
 pub const ADD: Endpoint<WorkspaceStub, NoQuery, Json<NewRegistry>, Json<RegistryView>> = Endpoint::post(

@@ -17,8 +17,8 @@ pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<Connected
     "Deploy an application from a repository after every push",
 )
 .role(UserRole::Developer)
-.anywhere()
-.compared()
+.in_any_scope()
+.with_dry_run()
 .waits_up_to(HOOK_TIMEOUT);
 
 /// Replace the credentials of the repository, and nothing else.
@@ -29,7 +29,7 @@ pub const RENEW: Endpoint<ApplicationId, NoQuery, Json<Keys>, ()> = Endpoint::pu
 )
 .success_status(204)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Show the repository of an application.
 pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RepositoryView>> = Endpoint::get(
@@ -38,7 +38,7 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RepositoryView>> = End
     "Show the repository of an application, and the results of its last commits",
 )
 .role(UserRole::Developer)
-.fresh();
+.linearizable();
 
 /// Fetch the newest commit and deploy it.
 pub const FETCH: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::post(

@@ -8,4 +8,4 @@ use crate::routing_table::RoutingTable;
 pub const TABLE: Endpoint<(), WatchQuery, (), Watch<RoutingTable>> =
     Endpoint::get("/v1/routes", "watch the routes", "Watch the routing table")
         .access(Access::Roles(&[Role::Router]))
-        .waits();
+        .long_running();

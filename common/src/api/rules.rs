@@ -17,7 +17,7 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RulesView>> = Endpoint
     "read the rules",
     "Read the rules that commands have set for an application at the routers",
 )
-.fresh();
+.linearizable();
 
 /// Change a rule of an application.
 pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesView>> = Endpoint::post(
@@ -26,7 +26,7 @@ pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesV
     "Change the access, maintenance or error pages of an application, and wait for the routers",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Give a release a share of the visitors.
 pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> = Endpoint::post(
@@ -35,7 +35,7 @@ pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobSta
     "Start a release, and send a share of the visitors to it",
 )
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Get a ticket for an application behind a login.
 pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> = Endpoint::post(
@@ -45,7 +45,7 @@ pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTic
 )
 .without_idempotency_key()
 .role(UserRole::Viewer)
-.anywhere();
+.in_any_scope();
 
 /// A change of one rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,7 +18,7 @@ pub const RUN: Endpoint<ApplicationId, NoQuery, Octets, Octets> = Endpoint::post
     "Run a one-off command in a new instance, with input and output as frames; the first frame is a RunRequest in JSON",
 )
 .role(UserRole::Developer)
-.waits()
+.long_running()
 .without_idempotency_key();
 
 /// Run `pm` itself in an empty sandbox with the caller's rights, as over SSH. The console deploys and imports this way.
@@ -29,8 +29,8 @@ pub const SESSION: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
      the first frame is a JSON array of its arguments",
 )
 .role(UserRole::Developer)
-.anywhere()
-.waits()
+.in_any_scope()
+.long_running()
 .without_idempotency_key();
 
 /// Run a one-off command in the background, as a job whose log has the output.
@@ -43,7 +43,7 @@ pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarte
 
 /// Run a one-off command directly on a heart; the first frame is a [`HeartRun`].
 pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> =
-    Endpoint::post("/v1/heart/runs", "run the command", "Run a one-off command in a new instance").waits();
+    Endpoint::post("/v1/heart/runs", "run the command", "Run a one-off command in a new instance").long_running();
 
 /// A request to run a one-off command.
 #[serde_with::skip_serializing_none]

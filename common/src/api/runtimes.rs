@@ -8,7 +8,9 @@ use crate::id::NodeId;
 
 /// List the runtimes that nodes offer.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<RuntimeView>>> =
-    Endpoint::get("/v1/runtimes", "list the runtimes", "List the runtimes that nodes offer").fresh().anywhere();
+    Endpoint::get("/v1/runtimes", "list the runtimes", "List the runtimes that nodes offer")
+        .linearizable()
+        .in_any_scope();
 
 /// A version of a runtime, as named in manifests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -27,8 +29,8 @@ pub const VERSIONS: Endpoint<String, NoQuery, (), Json<ToolVersions>> = Endpoint
     "list the versions of the tool",
     "List the versions of a tool that a build can fetch; repeat the request until it has finished",
 )
-.anywhere()
-.waits();
+.in_any_scope()
+.long_running();
 
 /// The path at which a node lists the versions of a tool, whose name follows it.
 pub const VERSIONS_HERE: &str = "/v1/node/tools";
@@ -48,7 +50,7 @@ pub const INSTALL: Endpoint<NodeId, NoQuery, Json<InstallRequest>, Json<Installa
     "install software on the node",
     "Install languages or database servers on a node; repeat the request until it has finished",
 )
-.waits();
+.long_running();
 
 /// The path at which a node installs software for a pacemaker.
 pub const INSTALL_HERE: &str = "/v1/node/runtimes";

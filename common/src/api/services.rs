@@ -41,7 +41,7 @@ pub const DOWNLOAD: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), Oct
     "download the backup",
     "Download a backup of a service: SQL, the keys of a Redis, or a tar archive, compressed with gzip",
 )
-.waits()
+.long_running()
 .role(UserRole::Developer);
 
 /// Delete a backup, or data that a restore or an import replaced.
@@ -58,7 +58,7 @@ pub const EXPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Octets> = 
     "export the service",
     "Export all keys of a Redis, or the procedures and functions of a MySQL; its own client exports the rest",
 )
-.waits()
+.long_running()
 .role(UserRole::Developer);
 
 /// Import the keys of an export from [`EXPORT`] into a Redis.
@@ -67,7 +67,7 @@ pub const IMPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, Octets, ()> = 
     "import into the service",
     "Import the keys of an export into a Redis, replacing those with the same names",
 )
-.waits()
+.long_running()
 .without_idempotency_key()
 .role(UserRole::Developer)
 .success_status(200);
@@ -99,7 +99,7 @@ pub const ROTATE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Add a service to an application whose manifest does not name it. The application need not exist yet.
 pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> = Endpoint::post(
@@ -108,8 +108,8 @@ pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> =
     "Add a service to an application whose manifest does not name it; the application need not exist yet",
 )
 .role(UserRole::Developer)
-.anywhere()
-.compared();
+.in_any_scope()
+.with_dry_run();
 
 /// Add a service to a running application. It may belong to another application.
 pub const ATTACH: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<AttachRequest>, Json<JobStarted>> =
@@ -120,7 +120,7 @@ pub const ATTACH: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<AttachReq
     )
     .success_status(202)
     .role(UserRole::Developer)
-    .compared();
+    .with_dry_run();
 
 /// Detach a service that was added by command, and keep its data.
 pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -130,7 +130,7 @@ pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
 )
 .success_status(202)
 .role(UserRole::Developer)
-.compared();
+.with_dry_run();
 
 /// Delete the data of a service that the application no longer uses.
 pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::delete(
@@ -138,7 +138,7 @@ pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endp
     "delete the service",
     "Delete a service's data after a final backup, which is kept for a week; refused while the application uses it",
 )
-.waits()
+.long_running()
 .role(UserRole::Developer);
 
 /// Delete the data of an unused service without a final backup.
@@ -411,7 +411,8 @@ pub struct AttachRequest {
     /// The plugin, as in a manifest; omitted for a service of another application.
     pub plugin: Option<PluginName>,
     /// The service of another application to share.
-    pub of: Option<Origin>,
+    #[serde(rename = "of")]
+    pub belongs_to: Option<Origin>,
 }
 
 /// A service of an application.
@@ -432,7 +433,8 @@ pub struct RestoreRequest {
     /// The number of the backup. If omitted, the last one; or for data that is `missing`, the best of its `copies`.
     pub backup: Option<u64>,
     /// The service that the backup belongs to; omitted if it is the one to restore.
-    pub of: Option<Origin>,
+    #[serde(rename = "of")]
+    pub belongs_to: Option<Origin>,
     /// Restore it as a copy with this name next to the live data, which stays as it is.
     pub copy: Option<ServiceName>,
     /// Instead of a backup, restore the data of this time from the archive. The response then has only `job`.

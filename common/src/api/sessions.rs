@@ -41,7 +41,7 @@ pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoin
     "Create a URL that logs a browser on the same machine in to the console, once and within a minute",
 )
 .role(UserRole::Viewer)
-.anywhere()
+.in_any_scope()
 .without_idempotency_key()
 .success_status(201);
 

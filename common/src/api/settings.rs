@@ -19,7 +19,7 @@ pub const LIST: Endpoint<ApplicationId, SettingFilter, (), Json<Vec<SettingView>
     "List the settings of an application; secrets without their values",
 )
 .role(UserRole::Developer)
-.fresh();
+.linearizable();
 
 /// List the variables that the manifest sets.
 pub const LIST_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> = Endpoint::get(
@@ -28,7 +28,7 @@ pub const LIST_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingVi
     "List the variables of the current manifest; those named like secrets without their values",
 )
 .role(UserRole::Developer)
-.fresh();
+.linearizable();
 
 /// Change settings. A running application gets a new release of the current version, which restarts it.
 pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChanged>> = Endpoint::post(
@@ -37,8 +37,8 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChang
     "Change the settings of an application, which need not exist yet",
 )
 .role(UserRole::Developer)
-.anywhere()
-.compared();
+.in_any_scope()
+.with_dry_run();
 
 /// Read one variable, even a secret.
 pub const REVEAL: Endpoint<ApplicationId, NoQuery, Json<RevealRequest>, Json<RevealedVariable>> = Endpoint::post(

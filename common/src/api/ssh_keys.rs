@@ -12,7 +12,7 @@ use crate::user::UserName;
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> =
     Endpoint::get("/v1/ssh-keys", "list the SSH keys", "List your SSH keys; administrators see those of all users")
         .access(Access::Authenticated)
-        .fresh();
+        .linearizable();
 
 /// Add a key.
 pub const ADD: Endpoint<(), NoQuery, Json<NewSshKey>, Json<SshKeyView>> = Endpoint::post(

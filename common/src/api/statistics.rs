@@ -13,7 +13,7 @@ pub const APPLICATIONS: Endpoint<(), StatisticsQuery, (), Json<Statistics>> = En
     "read the statistics",
     "Read the requests, errors, latency, traffic, memory and processor time of applications over time",
 )
-.anywhere();
+.in_any_scope();
 
 /// Read the metrics of machines.
 pub const NODES: Endpoint<(), StatisticsQuery, (), Json<NodeStatistics>> = Endpoint::get(

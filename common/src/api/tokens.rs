@@ -12,7 +12,7 @@ use crate::user::UserName;
 
 /// List the tokens that the caller may revoke: all for an administrator, their own for others.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<TokenView>>> =
-    Endpoint::get("/v1/tokens", "list the tokens", "List the tokens that you may revoke").anywhere().fresh();
+    Endpoint::get("/v1/tokens", "list the tokens", "List the tokens that you may revoke").in_any_scope().linearizable();
 
 /// Create a token. Administrators can create any; others only those that allow no more than they may do themselves. On
 /// a pacemaker's machine, its certificate is sufficient, so that a lost token can be replaced.
@@ -24,7 +24,7 @@ pub const CREATE: Endpoint<(), NoQuery, Json<CreateToken>, Json<TokenView>> =
 
 /// Revoke a token.
 pub const REVOKE: Endpoint<TokenId, NoQuery, (), ()> =
-    Endpoint::delete("/v1/tokens/{token}", "revoke the token", "Revoke a token").role(UserRole::Viewer).anywhere();
+    Endpoint::delete("/v1/tokens/{token}", "revoke the token", "Revoke a token").role(UserRole::Viewer).in_any_scope();
 
 /// The prefix of the name of the temporary token with which root restores a cluster.
 pub const RESTORE_PREFIX: &str = "pm-restore-";

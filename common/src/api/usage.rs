@@ -12,7 +12,7 @@ pub const USAGE: Endpoint<(), UsageQuery, (), Json<MonthlyUsage>> = Endpoint::ge
     "read the usage",
     "Show the processor time, memory and disk space that each application has used in a month",
 )
-.anywhere();
+.in_any_scope();
 
 /// The month to show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -12,7 +12,7 @@ use crate::user::UserName;
 
 /// List the users.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<UserView>>> =
-    Endpoint::get("/v1/people", "list the people", "List the users").role(UserRole::Admin).fresh();
+    Endpoint::get("/v1/people", "list the people", "List the users").role(UserRole::Admin).linearizable();
 
 /// Invite a user, or let one who lost the password choose a new one.
 pub const INVITE: Endpoint<(), NoQuery, Json<InviteUser>, Json<UserView>> =
@@ -31,7 +31,7 @@ pub const SET_ROLE: Endpoint<(), NoQuery, Json<SetRole>, ()> =
 pub const GROUPS: Endpoint<(), NoQuery, (), Json<Vec<GroupView>>> =
     Endpoint::get("/v1/groups", "list the groups", "List the provider's groups that have roles")
         .role(UserRole::Admin)
-        .fresh();
+        .linearizable();
 
 /// Choose the OpenID Connect provider for logins.
 pub const SET_PROVIDER: Endpoint<(), NoQuery, Json<ProviderView>, ()> =

@@ -12,8 +12,8 @@ pub const EXPLAIN: Endpoint<(), ReasonQuery, (), Json<Explanation>> = Endpoint::
     "explain the state",
     "Explain why an application, an instance or a job is in its present state",
 )
-.fresh()
-.anywhere();
+.linearizable()
+.in_any_scope();
 
 /// The subject to explain. Exactly one of the three fields must be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

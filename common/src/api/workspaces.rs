@@ -15,7 +15,7 @@ use crate::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
 /// List the workspaces.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<Workspace>>> =
-    Endpoint::get("/v1/workspaces", "list the workspaces", "List the workspaces").fresh().anywhere();
+    Endpoint::get("/v1/workspaces", "list the workspaces", "List the workspaces").linearizable().in_any_scope();
 
 /// Create a workspace.
 pub const CREATE: Endpoint<(), NoQuery, Json<CreateWorkspace>, Json<Workspace>> =
@@ -37,7 +37,7 @@ pub const QUOTA: Endpoint<WorkspaceStub, NoQuery, (), Json<QuotaView>> = Endpoin
     "show the limits of the workspace",
     "Show the limits of a workspace, and what its applications use",
 )
-.fresh();
+.linearizable();
 
 /// Limit what the applications of a workspace may use together. Needs a role for the whole cluster.
 pub const LIMIT: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceLimits>, ()> = Endpoint::put(

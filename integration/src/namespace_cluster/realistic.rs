@@ -24,7 +24,7 @@ impl NamespaceCluster {
     /// As [`start_with_spares`](Self::start_with_spares), and when a tool refuses.
     pub async fn start_realistic(roles: &[&str], spares: u8, mebibytes: u64) -> Result<Self> {
         require(&[need::ROOT, need::EXT4, need::LOOP_DEVICES]);
-        Self::launch(roles, spares, super::Hardware::Lifelike { mebibytes }).await
+        Self::launch(roles, spares, super::Hardware::Realistic { mebibytes }).await
     }
 
     /// Ends a test whose files are still needed, and returns their directory.

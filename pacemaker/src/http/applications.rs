@@ -107,9 +107,9 @@ fn adapt_to_caller(state: &State, caller: &Caller, views: &mut [ApplicationView]
             let origin = application.and_then(|application| application.borrowed.get(&service.name));
             let scope = origin.map(|origin| Scope::Application(origin.application));
             if scope.is_some_and(|scope| !caller.has_role(state, UserRole::Viewer, scope)) {
-                if service.of.is_some() {
+                if service.belongs_to.is_some() {
                     // `HIDDEN_APPLICATION_NAME` is a valid name, so parsing it does not fail.
-                    service.of = ApplicationName::parse(HIDDEN_APPLICATION_NAME).ok();
+                    service.belongs_to = ApplicationName::parse(HIDDEN_APPLICATION_NAME).ok();
                 }
                 service.server = None;
             }

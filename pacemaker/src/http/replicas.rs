@@ -39,7 +39,7 @@ const LOOKUP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
 const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
     Endpoint::get(REPLICA_PACKAGE, "download the package", "Between pacemakers: a package from this pacemaker's disk")
         .access(PACEMAKERS_ONLY)
-        .waits()
+        .long_running()
         .headers(&[RequestHeader { name: "range", is_required: false }])
         .or(PARTIAL);
 
@@ -49,7 +49,7 @@ const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
     "Between pacemakers: store a package, or the part of it that begins at `Upload-Offset`",
 )
 .access(PACEMAKERS_ONLY)
-.waits()
+.long_running()
 .headers(UPLOAD_HEADERS)
 .or(UPLOAD_REPLIES)
 .success_status(200);
@@ -75,7 +75,7 @@ const LOG_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> = Endpoint::p
     "Between pacemakers: search this pacemaker's copies of the logs of instances",
 )
 .access(PACEMAKERS_ONLY)
-.waits();
+.long_running();
 
 /// The part of a copy to read.
 #[derive(Debug, Deserialize, JsonSchema)]

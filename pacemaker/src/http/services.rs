@@ -74,7 +74,7 @@ async fn restore(
         return restore_without_backup(&api, call).await;
     }
 
-    let RestoreRequest { backup, of, copy, empty, .. } = call.body;
+    let RestoreRequest { backup, belongs_to, copy, empty, .. } = call.body;
     let (application, service) = call.path;
     if empty {
         let command = Command::StartEmpty(StartEmpty { application, service });
@@ -83,7 +83,7 @@ async fn restore(
     }
 
     if let Some(name) = copy {
-        if of.is_some() {
+        if belongs_to.is_some() {
             let reason = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
             return Err(Failure::bad_request("service_invalid", reason));
         }
@@ -92,15 +92,19 @@ async fn restore(
         return Ok(last_order(&api, application, &service));
     }
 
-    if let Some(origin) = &of {
+    if let Some(origin) = &belongs_to {
         may_use(&api, &call.caller, origin)?;
     } else if backup.is_none() {
         api.catch_up().await;
         super::recovery::complete_archive(&api, application, &service).await?;
     }
 
-    let command =
-        OrderBackup { application, service, task: BackupTask::Restore(backup), of: of.map(service_reference) };
+    let command = OrderBackup {
+        application,
+        service,
+        task: BackupTask::Restore(backup),
+        belongs_to: belongs_to.map(service_reference),
+    };
     propose_order(&api, call.key, command).await
 }
 
@@ -116,12 +120,12 @@ async fn restore_without_backup(
         let reason = "Give only one of `backup`, `to`, `clone` and `empty`.";
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    if let Some(origin) = &body.of {
+    if let Some(origin) = &body.belongs_to {
         may_use(api, &call.caller, origin)?;
     }
 
     let target = ServiceReference { application, service };
-    let source = body.of.map_or_else(|| target.clone(), service_reference);
+    let source = body.belongs_to.map_or_else(|| target.clone(), service_reference);
     super::recovery::complete_archive(api, source.application, &source.service).await?;
 
     let command = Command::RestoreData(RestoreData { target, source, to: body.to, copy: body.copy });
@@ -305,24 +309,24 @@ async fn attach(
     call: Call<(ApplicationId, ServiceName), NoQuery, AttachRequest>,
 ) -> ApiResult<JobStarted> {
     let (application, name) = call.path;
-    if let Some(origin) = &call.body.of {
+    if let Some(origin) = &call.body.belongs_to {
         may_use(&api, &call.caller, origin)?;
     }
 
-    let of = call.body.of.map(service_reference);
-    let attached_plugin = if of.is_some() { PluginName::parse(ATTACHED).ok() } else { None };
+    let belongs_to = call.body.belongs_to.map(service_reference);
+    let attached_plugin = if belongs_to.is_some() { PluginName::parse(ATTACHED).ok() } else { None };
     let Some(plugin) = attached_plugin.or(call.body.plugin) else {
         let reason = "Give `plugin` for a new service, or `of` for another application's service.";
         return Err(Failure::bad_request("service_invalid", reason));
     };
 
     let service = Some(ServiceSpec::new(name.clone(), plugin));
-    change_attached(&api, call.key, AttachService { application, name, service, of }).await
+    change_attached(&api, call.key, AttachService { application, name, service, belongs_to }).await
 }
 
 async fn detach(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<JobStarted> {
     let (application, name) = call.path;
-    change_attached(&api, call.key, AttachService { application, name, service: None, of: None }).await
+    change_attached(&api, call.key, AttachService { application, name, service: None, belongs_to: None }).await
 }
 
 async fn change_attached(api: &Api, key: IdempotencyKey, change: AttachService) -> ApiResult<JobStarted> {

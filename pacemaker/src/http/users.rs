@@ -154,7 +154,7 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
     };
 
     let scope = api.read(|state| scope(state, request.workspace.as_ref(), request.application))?;
-    let command = Command::SetRole(command::SetRole { of: grantee, role: request.role, scope });
+    let command = Command::SetRole(command::SetRole { grantee, role: request.role, scope });
     api.submit(call.key.attach_to(command)).await
 }
 

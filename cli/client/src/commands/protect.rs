@@ -119,7 +119,7 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points_max: us
         text += &format!("Points lack {}, for want of backups.\n", quoted(&view.uncovered));
     }
     for service in &application.services {
-        if let Some(owner) = &service.of {
+        if let Some(owner) = &service.belongs_to {
             text += &format!("`{}` belongs to `{owner}`, and is protected only if `{owner}` is.\n", service.name);
         }
     }

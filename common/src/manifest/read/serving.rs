@@ -41,7 +41,10 @@ pub(super) fn file_server(node: &Node, owner: &InstanceTypeSpec) -> Read<Instanc
     Ok(InstanceTypeSpec {
         name,
         quantity: owner.quantity.clamp(1, FILE_SERVERS_MAX),
-        static_files: Some(StaticFiles { of: owner.name.clone(), directories: directories.collect::<Read<_>>()? }),
+        static_files: Some(StaticFiles {
+            owner_type: owner.name.clone(),
+            directories: directories.collect::<Read<_>>()?,
+        }),
         sandbox: SandboxSpec { has_apt: owner.sandbox.has_apt, ..SandboxSpec::default() },
         // Only its startup commands could disturb another version.
         exclusive: owner.exclusive && (!owner.leased || !owner.startup.is_empty()),

@@ -221,7 +221,10 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
     let live = kind.databases(port).await?.remove(0);
     let copy = RestoreRequest { copy: Some(name), ..request(1) };
     let clone = RestoreRequest {
-        of: Some(Origin { application: dev.application("source").await?.id, service: ServiceName::parse("db")? }),
+        belongs_to: Some(Origin {
+            application: dev.application("source").await?.id,
+            service: ServiceName::parse("db")?,
+        }),
         ..RestoreRequest::default()
     };
     wait_tested(dev, "source", 2).await?;

@@ -62,7 +62,7 @@ fn backups(views: &[ApplicationView]) -> Markup {
 
     let mut rows = Vec::new();
     for view in views.iter().filter(|view| !is_server(view)) {
-        let owned = view.services.iter().filter(|service| service.of.is_none());
+        let owned = view.services.iter().filter(|service| service.belongs_to.is_none());
         rows.extend(owned.map(|service| (backup_state(view, service), view, service)));
     }
     rows.sort_by_key(|(status, view, _)| (status.tone, &view.name));

@@ -183,7 +183,7 @@ impl State {
                 version: server.and_then(|server| Some(server.live_toolchain()?.version.clone())),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
                 standby,
-                of: application.borrowed.get(&service.name).and_then(|origin| {
+                belongs_to: application.borrowed.get(&service.name).and_then(|origin| {
                     let owner = self.applications.get(&origin.application)?;
                     (service.plugin.as_str() == ATTACHED).then(|| owner.name.clone())
                 }),

@@ -61,21 +61,21 @@ pub struct OrderBackup {
     /// The action.
     pub task: BackupTask,
     /// The service that the backup belongs to, if that is another service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub of: Option<ServiceReference>,
+    #[serde(rename = "of", default, skip_serializing_if = "Option::is_none")]
+    pub belongs_to: Option<ServiceReference>,
 }
 
 impl OrderBackup {
     /// An order that involves no other service.
     pub const fn new(application: ApplicationId, service: ServiceName, task: BackupTask) -> Self {
-        Self { application, service, task, of: None }
+        Self { application, service, task, belongs_to: None }
     }
 
     /// The backup that a restore reads: a backup of the other service if the order names one, else the service's own
     /// backup with this number, or else its default source.
     fn backup_to_restore(&self, state: &State, owner: &Application, number: Option<u64>) -> Result<Backup, Rejection> {
         let service = &self.service;
-        match (&self.of, number) {
+        match (&self.belongs_to, number) {
             (Some(other), _) => state.backup_of_other(owner, service, other, number),
             (None, Some(_)) => state.backup(self.application, service, number),
             (None, None) => state.default_source(owner, service),
@@ -100,7 +100,7 @@ impl LogCommand for OrderBackup {
     fn needs(&self) -> Option<Feature> {
         Some(if matches!(self.task, BackupTask::MakeFor(_)) {
             Feature::TemporaryBackups
-        } else if matches!(self.task, BackupTask::Import(_)) || self.of.is_some() {
+        } else if matches!(self.task, BackupTask::Import(_)) || self.belongs_to.is_some() {
             Feature::ReplacedData
         } else {
             Feature::Backups
@@ -119,14 +119,14 @@ impl LogCommand for OrderBackup {
 
     /// Repeating the request while the same action is running changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self { application, service, task, of } = self;
+        let Self { application, service, task, belongs_to } = self;
         let state = &*change.state;
         let owner = state.find_application(*application)?;
 
         // A managed server itself is not backed up. But it keeps the files from before a takeover, which can be
         // restored by their number.
         let restores_server_files =
-            owner.serves.is_some() && of.is_none() && matches!(task, BackupTask::Restore(Some(_)));
+            owner.serves.is_some() && belongs_to.is_none() && matches!(task, BackupTask::Restore(Some(_)));
         if !restores_server_files {
             state.check_backed_up(owner, service)?;
         }
@@ -282,11 +282,11 @@ impl State {
         &self,
         application: &Application,
         service: &ServiceName,
-        of: &ServiceReference,
+        belongs_to: &ServiceReference,
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
-        self.check_same_kind(application, service, of)?;
-        self.stored_backup(of.application, &of.service, number)
+        self.check_same_kind(application, service, belongs_to)?;
+        self.stored_backup(belongs_to.application, &belongs_to.service, number)
     }
 
     /// Refuses the data of a service of another kind.
@@ -294,16 +294,16 @@ impl State {
         &self,
         application: &Application,
         service: &ServiceName,
-        of: &ServiceReference,
+        belongs_to: &ServiceReference,
     ) -> Result<(), Rejection> {
-        let other = self.find_application(of.application)?;
+        let other = self.find_application(belongs_to.application)?;
         let kind = self.kind_by_name(application, service);
-        let other_kind = self.kind_by_name(other, &of.service);
+        let other_kind = self.kind_by_name(other, &belongs_to.service);
 
         if kind.is_none() || kind != other_kind {
             let reason = format!(
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
-                application.name, of.service, other.name
+                application.name, belongs_to.service, other.name
             );
             return Err(RejectionCode::Invalid.with(reason));
         }

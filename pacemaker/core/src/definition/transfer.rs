@@ -221,8 +221,9 @@ impl Transition<'_> {
                         .state
                         .backup_for(from, &service, reason)
                         .ok_or_else(|| invalid(format!("the backup of `{service}` is gone")))?;
-                    let of = (from != id).then(|| ServiceReference { application: from, service: service.clone() });
-                    OrderBackup { application: id, service, task: BackupTask::Restore(Some(backup)), of }
+                    let belongs_to =
+                        (from != id).then(|| ServiceReference { application: from, service: service.clone() });
+                    OrderBackup { application: id, service, task: BackupTask::Restore(Some(backup)), belongs_to }
                         .apply(self)?;
                     // From now on, a failure may leave the application with part of the new data.
                     transfer.on_failure = transfer.on_failure.or(Some(Stopped::Background));

@@ -337,7 +337,7 @@ impl Version {
             common::credentials::mark_templates(&mut env);
         }
 
-        let name = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
+        let name = spec.static_files.as_ref().map_or(&spec.name, |files| &files.owner_type);
         let secrets = self.add_variables(&mut env, Some(name));
         if let Some(image) = spec.runtime.image() {
             let type_variables = self.settings.types.get(name).into_iter().flatten().map(|(name, _)| name.as_str());

@@ -210,7 +210,7 @@ impl Transition<'_> {
                 application: target.application,
                 service: target.service.clone(),
                 task: BackupTask::Restore(Some(backup)),
-                of: (source != target).then(|| source.clone()),
+                belongs_to: (source != target).then(|| source.clone()),
             };
             order.apply(self)?;
         }

@@ -77,7 +77,7 @@ impl Version {
     fn runs_like(&self, other: &Self, spec: &InstanceTypeSpec) -> bool {
         let process = |version: &Self, spec: &InstanceTypeSpec| {
             let mut env = spec.env.clone();
-            let settings_type = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
+            let settings_type = spec.static_files.as_ref().map_or(&spec.name, |files| &files.owner_type);
             super::apply_settings(&mut env, &version.settings, Some(settings_type));
             if let Some(used) = version.used_names(spec) {
                 env.retain(|name, _| used.contains(name));

@@ -103,7 +103,7 @@ impl LogCommand for AddService {
                 application: application.id,
                 name: service.name.clone(),
                 service: Some(service.clone()),
-                of: None,
+                belongs_to: None,
             };
             // An extension that the server lacks must not make later deployments fail too.
             let undo = DefinitionUndo {
@@ -159,8 +159,8 @@ pub struct AttachService {
     /// The service. None detaches the service, and keeps its data.
     pub service: Option<ServiceSpec>,
     /// The service of another application, if the service is borrowed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub of: Option<ServiceReference>,
+    #[serde(rename = "of", default, skip_serializing_if = "Option::is_none")]
+    pub belongs_to: Option<ServiceReference>,
 }
 
 impl LogCommand for AttachService {
@@ -193,12 +193,12 @@ impl LogCommand for AttachService {
             }
 
             // Detaching keeps the origin, which must be known as long as a version may have the service.
-            if let Some(origin) = &self.of {
+            if let Some(origin) = &self.belongs_to {
                 application.borrowed.insert(self.name.clone(), origin.clone());
             }
         }
 
-        if self.of.is_some() {
+        if self.belongs_to.is_some() {
             change.state.borrowers.insert(self.application);
         }
 
@@ -236,7 +236,7 @@ impl AttachService {
         version.is_released = false;
 
         application.check_names(&version.spec.services)?;
-        match &self.of {
+        match &self.belongs_to {
             Some(origin) => state.check_origin(application, origin)?,
             None => state.check_services(&state.stub_of(application.workspace)?, &version.spec)?,
         }

@@ -142,7 +142,8 @@ pub enum Grantee {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetRole {
     /// The user or the group.
-    pub of: Grantee,
+    #[serde(rename = "of")]
+    pub grantee: Grantee,
     /// The new role. None removes it.
     pub role: Option<UserRole>,
     /// The scope.
@@ -154,7 +155,7 @@ impl LogCommand for SetRole {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let users = &state.people;
-        let (grantee, grants) = match &self.of {
+        let (grantee, grants) = match &self.grantee {
             Grantee::Person(name) => (format!("`{name}`"), users.persons.get(name).map(|user| &user.grants)),
             Grantee::Group(name) => (format!("the group `{name}`"), users.groups.get(name)),
         };
@@ -177,7 +178,7 @@ impl LogCommand for SetRole {
         let state = &mut *change.state;
         let scope = self.scope;
 
-        let mut grants = match &self.of {
+        let mut grants = match &self.grantee {
             Grantee::Person(name) => state.people.persons.get(name).ok_or_else(|| no_user(name))?.grants.clone(),
             Grantee::Group(name) => {
                 check_text("a group's name", name)?;
@@ -195,7 +196,7 @@ impl LogCommand for SetRole {
             }
         }
 
-        match &self.of {
+        match &self.grantee {
             Grantee::Person(name) => {
                 if !grants.contains(&Grant::ALL) {
                     state.check_administrators_without(&Administrator::User(name))?;
@@ -218,7 +219,7 @@ impl LogCommand for SetRole {
         }
 
         if self.role.is_none() {
-            change.end_application_sessions(&self.of);
+            change.end_application_sessions(&self.grantee);
         }
         Ok(Outcome::Done)
     }

@@ -161,7 +161,7 @@ impl Comparison<'_> {
         for (media_type, content) in old["content"].as_object().into_iter().flatten() {
             match new["content"].get(media_type) {
                 Some(new_content) => {
-                    self.compare_schema((&content["schema"], &new_content["schema"]), direction, location, 0)
+                    self.compare_schema((&content["schema"], &new_content["schema"]), direction, location, 0);
                 }
                 None => self.missing.push(format!("{location}, {media_type}")),
             }

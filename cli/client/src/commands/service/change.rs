@@ -109,7 +109,7 @@ pub(super) async fn attach(connection: &Connection, arguments: &AttachArguments)
         application: connection.application(of).await?.id,
         service: named.as_ref().unwrap_or(service).clone(),
     };
-    let body = AttachRequest { plugin: None, of: Some(origin) };
+    let body = AttachRequest { plugin: None, belongs_to: Some(origin) };
     let application = connection.application(name).await?;
     let action = format!("attach the service `{service}` to `{name}`");
     let names = (application.id, service.clone());
@@ -179,7 +179,7 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
 pub(crate) fn has_final_backup(service: &ServiceView) -> bool {
     let kind = service.kind.as_ref().map(PluginName::as_str);
     let has_data = kind.is_some_and(|kind| kind == FILESYSTEM || database(kind).is_some());
-    has_data && service.of.is_none() && service.missing.is_none()
+    has_data && service.belongs_to.is_none() && service.missing.is_none()
 }
 
 pub(super) async fn rotate(connection: &Connection, target: &ServiceTarget) -> CommandResult {

@@ -77,7 +77,7 @@ fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> V
     vec![
         application.name.clone(),
         service.name.to_string(),
-        match &service.of {
+        match &service.belongs_to {
             Some(owner) => format!("of {owner}"),
             None => service.plugin.to_string(),
         },

@@ -66,7 +66,7 @@ impl DataSource<'_> {
         let ApplicationService { application: source_application, service: source_service } = self.service;
         let is_other_service = source_application.id != application.id || source_service.name != service.name;
         let mut request = RestoreRequest {
-            of: is_other_service
+            belongs_to: is_other_service
                 .then(|| Origin { application: source_application.id, service: source_service.name.clone() }),
             copy: copy.cloned(),
             ..RestoreRequest::default()

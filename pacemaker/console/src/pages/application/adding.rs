@@ -32,7 +32,7 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
     let owners = applications.iter().filter(|view| view.id != app.view.id && !view.name.contains('.'));
     for view in owners {
         if app.rights.in_application(UserRole::Developer, view) {
-            let owned = view.services.iter().filter(|service| service.of.is_none());
+            let owned = view.services.iter().filter(|service| service.belongs_to.is_none());
             shareable.extend(owned.map(|service| (view, &service.name)));
         }
     }
@@ -95,7 +95,7 @@ fn service_name(name: &str) -> PageResult<ServiceName> {
 /// Creates a service for the application.
 pub(super) async fn create(visitor: Visitor, id: ApplicationId, form: NewService) -> PageResult<FormResponse> {
     let plugin = PluginName::parse(form.plugin.trim()).map_err(|error| bad_request(error.to_string()))?;
-    let request = AttachRequest { plugin: Some(plugin), of: None };
+    let request = AttachRequest { plugin: Some(plugin), belongs_to: None };
     let names = (id, service_name(&form.name)?);
     redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }
@@ -106,7 +106,10 @@ pub(super) async fn share(visitor: Visitor, id: ApplicationId, form: SharedServi
     let (application, name) = form.origin.split_once('/').ok_or_else(invalid)?;
     let request = AttachRequest {
         plugin: None,
-        of: Some(Origin { application: application.parse().map_err(|_| invalid())?, service: service_name(name)? }),
+        belongs_to: Some(Origin {
+            application: application.parse().map_err(|_| invalid())?,
+            service: service_name(name)?,
+        }),
     };
 
     let names = (id, service_name(&form.name)?);

@@ -46,7 +46,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         .view
         .services
         .iter()
-        .filter(|service| service.of.is_none())
+        .filter(|service| service.belongs_to.is_none())
         .map(|service| service.name.to_string())
         .collect();
 

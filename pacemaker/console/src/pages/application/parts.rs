@@ -77,7 +77,7 @@ fn data(service: &ServiceView) -> Markup {
 pub(super) fn last_backup(service: &ServiceView) -> Markup {
     let backups = service.backups.iter().filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
     let Some(last) = backups.max_by_key(|backup| backup.number) else {
-        return html! { @if service.of.is_none() { "No backup yet" } };
+        return html! { @if service.belongs_to.is_none() { "No backup yet" } };
     };
 
     let is_tested = service.tests.iter().any(|test| test.backup == last.number && test.failure.is_none());

@@ -103,7 +103,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 /// The buttons for backups of all services together, whose data then fits together.
 fn sets(app: &ApplicationPage) -> Markup {
     let services = &app.view.services;
-    let own_service_count = services.iter().filter(|service| service.of.is_none() && service.is_used).count();
+    let own_service_count = services.iter().filter(|service| service.belongs_to.is_none() && service.is_used).count();
 
     let parts =
         || services.iter().flat_map(|service| &service.backups).filter_map(|backup| Some((backup.set?, backup.at)));
@@ -154,7 +154,7 @@ fn service_card(
     nodes: &[NodeEntry],
 ) -> Markup {
     let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
-    let may_change = app.may_change() && service.of.is_none();
+    let may_change = app.may_change() && service.belongs_to.is_none();
 
     html! {
         section .card {
@@ -165,8 +165,8 @@ fn service_card(
                         (service.name) " "
                         span .hint { (title(service)) @if let Some(size) = size { ", " (ByteSize(*size)) } }
                     }
-                    div .hint { @match &service.of {
-                        Some(of) => { "Belongs to " (of) },
+                    div .hint { @match &service.belongs_to {
+                        Some(belongs_to) => { "Belongs to " (belongs_to) },
                         None => (last_backup(service))
                     } }
                 }

@@ -56,7 +56,7 @@ impl State {
         let mut route = self.route(application, version, instance_type);
         for server in &version.spec.instance_types {
             if let Some(files) = &server.static_files
-                && files.of == instance_type.name
+                && files.owner_type == instance_type.name
             {
                 let mut static_route = self.route(application, version, server);
                 static_route.rules.restrictions = route.rules.restrictions.clone();

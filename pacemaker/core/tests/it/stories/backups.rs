@@ -37,7 +37,7 @@ pub(super) fn service() -> ServiceName {
 /// Orders a task as the user `by`, or as a backup plan if there is no user. Returns the number of the order.
 pub(super) fn order_task(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
     let command =
-        Command::OrderBackup(OrderBackup { application: ApplicationId(1), service: service(), task, of: None });
+        Command::OrderBackup(OrderBackup { application: ApplicationId(1), service: service(), task, belongs_to: None });
     apply_as(world, command, by).unwrap();
     world.state.pending_orders()[0].order.order
 }
@@ -200,7 +200,10 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
             application: ApplicationId(2),
             service: self::service(),
             task: BackupTask::Restore(None),
-            of: Some(ServiceReference { application: ApplicationId(1), service: ServiceName::parse(service).unwrap() }),
+            belongs_to: Some(ServiceReference {
+                application: ApplicationId(1),
+                service: ServiceName::parse(service).unwrap(),
+            }),
         })
     };
 

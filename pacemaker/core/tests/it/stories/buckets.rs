@@ -41,7 +41,7 @@ fn use_bucket(url: &str, same: &[u32]) -> Command {
 }
 
 fn order_task(task: BackupTask) -> Command {
-    Command::OrderBackup(OrderBackup { application: APPLICATION, service: service(), task, of: None })
+    Command::OrderBackup(OrderBackup { application: APPLICATION, service: service(), task, belongs_to: None })
 }
 
 fn keep_only(keep: u32) -> Command {

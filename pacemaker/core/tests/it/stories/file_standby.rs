@@ -151,7 +151,7 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
     let order = |task| {
         let application = HELLO;
         let service = uploads();
-        Command::OrderBackup(OrderBackup { application, service, task, of: None })
+        Command::OrderBackup(OrderBackup { application, service, task, belongs_to: None })
     };
     world.apply(&order(BackupTask::Make)).unwrap();
     let due = world.state.pending_orders().pop().unwrap();

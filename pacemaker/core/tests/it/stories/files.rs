@@ -273,7 +273,7 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
     begin_move(&mut world, NodeId(2));
 
     assert_eq!(world.state.due_backups(world.now), []);
-    let order = Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, of: None });
+    let order = Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, belongs_to: None });
     let refusal = world.apply(&order).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
     record_outcome(&mut world, Err("the disk is full".to_owned()));
@@ -334,7 +334,7 @@ fn service_name_cannot_point_to_the_parent_directory() {
         application: ApplicationId(1),
         name: name.clone(),
         service: Some(ServiceSpec { name, ..with_files().services[0].clone() }),
-        of: None,
+        belongs_to: None,
     });
 
     let refusal = world.apply(&attach).unwrap_err();

@@ -138,7 +138,7 @@ pub(super) fn lose_node(world: &mut World, spec: &VersionSpec) -> NodeId {
 }
 
 pub(super) fn order_task(world: &mut World, task: BackupTask) {
-    let command = Command::OrderBackup(OrderBackup { application: SHOP, service: name(), task, of: None });
+    let command = Command::OrderBackup(OrderBackup { application: SHOP, service: name(), task, belongs_to: None });
     world.apply(&command).unwrap();
 }
 

@@ -84,7 +84,12 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
     world.now = first;
     for (application, service) in world.state.due_nightly(first, 0) {
         world
-            .apply(&Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, of: None }))
+            .apply(&Command::OrderBackup(OrderBackup {
+                application,
+                service,
+                task: BackupTask::Make,
+                belongs_to: None,
+            }))
             .unwrap();
         let package = world.upload("first");
         super::lost_data::record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));

@@ -271,7 +271,7 @@ fn service_can_be_detached_again_when_the_release_without_it_has_failed() {
             application: target.application,
             name: spec.services[0].name.clone(),
             service,
-            of: None,
+            belongs_to: None,
         })
     };
 

@@ -140,7 +140,7 @@ fn data_that_another_application_uses_does_not_go_back() {
         application: other.application,
         name: name(),
         service: Some(ServiceSpec { plugin: PluginName::parse(ATTACHED).unwrap(), ..spec.services[0].clone() }),
-        of: Some(ServiceReference { application: SHOP, service: name() }),
+        belongs_to: Some(ServiceReference { application: SHOP, service: name() }),
     });
     world.apply(&attach).unwrap();
     lead_for(&mut world, 10_000);

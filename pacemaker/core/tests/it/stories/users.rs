@@ -166,7 +166,7 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     assert!(allows(&world, UserRole::Developer) && !allows(&world, UserRole::Operator));
 
     let demote = Command::SetRole(SetRole {
-        of: Grantee::Person("ada".parse().unwrap()),
+        grantee: Grantee::Person("ada".parse().unwrap()),
         role: Some(UserRole::Viewer),
         scope: Scope::Cluster,
     });
@@ -271,7 +271,7 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
     };
 
     let group = Command::SetRole(SetRole {
-        of: Grantee::Group("developers".to_owned()),
+        grantee: Grantee::Group("developers".to_owned()),
         role: Some(UserRole::Developer),
         scope: Scope::Cluster,
     });
@@ -309,8 +309,11 @@ fn last_administrator_cannot_be_removed() {
     world.apply(&revoke).unwrap();
 
     let remove = Command::RemoveUser(RemoveUser { person: "ada".parse().unwrap(), keeps_tokens: false });
-    let demote =
-        Command::SetRole(SetRole { of: Grantee::Person("ada".parse().unwrap()), role: None, scope: Scope::Cluster });
+    let demote = Command::SetRole(SetRole {
+        grantee: Grantee::Person("ada".parse().unwrap()),
+        role: None,
+        scope: Scope::Cluster,
+    });
     for command in [remove, demote] {
         assert_eq!(world.apply(&command).unwrap_err().code, RejectionCode::Busy);
     }

@@ -48,8 +48,10 @@ pub(super) async fn prepare(connection: &Connection, arguments: &BackupArguments
     for application in &after {
         let services_before =
             before.iter().filter(|earlier| earlier.id == application.id).flat_map(|earlier| &earlier.services);
-        let services =
-            application.services.iter().filter(|service| service.of.is_none() && service.plugin.as_str() != PARAMETERS);
+        let services = application
+            .services
+            .iter()
+            .filter(|service| service.belongs_to.is_none() && service.plugin.as_str() != PARAMETERS);
         for service in services {
             let name = format!("`{}` of `{}`", service.name, application_argument(application));
             let service_before = services_before.clone().find(|earlier| earlier.name == service.name);

@@ -30,7 +30,7 @@ struct LostService<'a> {
 
 /// True for a service of the application itself whose data is missing.
 fn is_lost(service: &ServiceView) -> bool {
-    service.of.is_none() && service.missing.is_some()
+    service.belongs_to.is_none() && service.missing.is_some()
 }
 
 /// Waits for the restores that an interrupted run has ordered. A second order would be refused, or would replace the
