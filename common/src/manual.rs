@@ -5,7 +5,7 @@
 pub struct Manual(pub &'static [(&'static str, &'static [u8])]);
 
 impl Manual {
-    /// The paths and texts of the pages for users, with the README first.
+    /// The paths and contents of the pages for users, with the README first.
     pub fn pages(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_for_users = |path: &str| path.ends_with(".md") && !path.starts_with("docs/development/");
         let mut pages: Vec<_> = self

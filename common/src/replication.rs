@@ -28,7 +28,7 @@ pub const START_EMPTY_FILE: &str = "start-empty";
 /// The variable that is set for a managed server for which no standby is wanted. Clients connect to it directly.
 pub const DIRECT_VARIABLE: &str = "SERVER_DIRECT";
 
-/// The prefix of the pseudo-version with which a node names the ICU library of its PostgreSQL.
+/// The prefix of the pseudo-version that identifies the ICU library of a node's PostgreSQL.
 pub const ICU_PREFIX: &str = "icu-";
 
 /// True for the credentials of a database whose server can change at any time.

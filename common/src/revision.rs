@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The most characters in each text of a revision. Clients must shorten longer texts.
+/// The maximum length of each string in a revision, in characters. Clients must truncate longer strings.
 pub const TEXT_MAX_CHARACTERS: usize = 200;
 /// How many digits of a commit's hash to display.
 const SHORT_DIGITS: usize = 7;

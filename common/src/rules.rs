@@ -42,7 +42,7 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// The rules in the manifest of an instance type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RulesSpec {
-    /// The paths of its hostnames that lead to other types.
+    /// The paths under the type's hostnames that are routed to other types.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routes: Vec<PathRoute>,
     /// The lines of its redirects, in the format of `_redirects`.
@@ -62,7 +62,7 @@ pub struct RulesSpec {
     pub forwarding: Forwarding,
 }
 
-/// A path that leads to another instance type.
+/// A path that is routed to another instance type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PathRoute {
     /// The beginning of a URL's path, which does not end with a slash.
@@ -92,7 +92,7 @@ pub struct Forwarding {
     /// True if routers compress the responses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compress: bool,
-    /// The other applications whose paths may lead to the type.
+    /// The other applications that may route paths to this type.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routes_from: Vec<ApplicationName>,
 }
@@ -154,7 +154,7 @@ pub struct RouteRules {
     /// For the route of a path: the beginning that the instances do not get, which may be empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub strip: Option<String>,
-    /// For a path that leads to another application: the hostname of the route there.
+    /// If the path is routed to another application, the hostname of that application's route.
     #[serde(default, skip_serializing_if = "is_default")]
     pub link: Option<String>,
     /// Set for the route of a TCP port.

@@ -19,13 +19,13 @@ pub const CRONS_PER_VERSION_MAX: usize = 1_000;
 /// The reason why no cluster accepts a version.
 #[derive(Debug, thiserror::Error)]
 pub enum SpecError {
-    /// It has no instance type, or too many.
+    /// The version has no instance type, or too many.
     #[error("a release has 1 to {INSTANCE_TYPES_MAX} instance types, not {0}")]
     InstanceTypes(usize),
-    /// It has too many hostnames.
+    /// The version has too many hostnames.
     #[error("a release has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {0}")]
     Hostnames(usize),
-    /// It has too many crons.
+    /// The version has too many crons.
     #[error("a release has at most {CRONS_PER_VERSION_MAX} crons, not {0}")]
     Crons(usize),
     /// Two names differ at most in letter case.

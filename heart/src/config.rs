@@ -97,7 +97,7 @@ impl From<ToolchainChannel> for String {
 pub enum Isolation {
     /// Always: the heart does not start if it cannot.
     Require,
-    /// As far as the node supports it.
+    /// Isolate applications as far as the node supports it.
     #[default]
     Prefer,
     /// Never: applications see the node as the agent does.

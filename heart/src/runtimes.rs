@@ -93,7 +93,7 @@ pub enum Versions {
 #[derive(Debug)]
 pub struct Start<'a> {
     pub(crate) assigned: &'a AssignedInstance,
-    /// None for a standalone type.
+    /// `None` if the instance type is standalone.
     pub(crate) port: Option<u16>,
     /// The package, as the agent sees it.
     pub(crate) code: PathBuf,

@@ -14,9 +14,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// The shortest text that is masked because of the variable's name.
+/// The minimum length of a string that is masked because of the variable's name.
 const NAMED_MIN_BYTES: usize = 4;
-/// The shortest text that is masked because of its appearance. Shorter texts occur in many ordinary words.
+/// The minimum length of a string that is masked because it looks like a secret. Shorter strings occur in many ordinary
+/// words.
 const UNNAMED_MIN_BYTES: usize = 6;
 /// Parts of names that indicate a secret.
 const SECRET_MARKERS: [&str; 7] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL", "APIKEY"];
@@ -64,7 +65,7 @@ pub fn is_secret_name(name: &str) -> bool {
     !is_metadata && (has_marker || has_secret_word)
 }
 
-/// The texts of a secret variable that must not appear in logs: its lines, and any passwords in them.
+/// The substrings of a secret variable that must not appear in logs: its lines, and any passwords in them.
 pub fn texts_to_mask(name: &str, value: &str) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
     match serde_json::from_str(value) {

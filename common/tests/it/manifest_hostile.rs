@@ -28,7 +28,7 @@ const METACHARACTERS: [&str; 18] = [
     "{{a}} ${b} #c !d",
 ];
 
-/// A text in YAML's double quotes, which take JSON's escapes.
+/// Formats `text` as a double-quoted YAML string, which accepts JSON's escapes.
 fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }

@@ -1,4 +1,4 @@
-//! What a manifest says once it is read: defaults, texts as written, units.
+//! The values of a parsed manifest: defaults, verbatim strings and units.
 
 use common::application::{
     CronMethod, HealthSpec, MissedPolicy, Overlap, PlacementSpec, Program, RuntimeSpec, ShellScript, StopSignal,

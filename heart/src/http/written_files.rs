@@ -24,7 +24,7 @@ pub(super) fn routes(directories: Directories) -> Router {
         .with_state(directories)
 }
 
-/// Only older pacemakers ask for the sum.
+/// Returns the total size of the files. Only older pacemakers request it.
 async fn measure(
     directories: State<Directories>,
     request: Json<(ApplicationId, Vec<KeptPath>)>,

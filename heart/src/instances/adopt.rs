@@ -55,7 +55,7 @@ pub enum Error {
 enum EarlierRun {
     /// There was no run.
     Nothing,
-    /// It is still running.
+    /// The run's process is still running.
     Alive(ProcessRecord),
     /// The run's records are unreadable, and its processes may still be running.
     Unclear(ProcessRecord),

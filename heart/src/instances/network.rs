@@ -37,7 +37,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Writes a text to a file that all users can read, and returns its mount at `sandbox_path`.
+/// Writes `text` to a world-readable file, and returns its mount at `sandbox_path`.
 pub(crate) fn mount_text(directory: &WorkDirectory, sandbox_path: &str, text: &str) -> io::Result<Mount> {
     let path = directory.root().join(Path::new(sandbox_path).file_name().unwrap_or_default());
     // Without root, the last run may have changed its mode.

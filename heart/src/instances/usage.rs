@@ -63,7 +63,7 @@ struct WatchedRun {
     is_quick: bool,
     /// True if it has run since that measurement.
     may_have_written: bool,
-    /// None for a run without a sandbox.
+    /// `None` if the run has no sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
     /// The run's processor time in microseconds, and when it was read.

@@ -29,7 +29,7 @@ pub(crate) struct UsageCollector<'a> {
 }
 
 impl UsageCollector<'_> {
-    /// Appends the series to a text.
+    /// Appends the series to `text`.
     pub(super) fn encode(&self, text: &mut String) -> fmt::Result {
         let [memory, cpu, disk] = std::array::from_fn(|_| Series::default());
         #[expect(clippy::cast_precision_loss, reason = "no machine has that much")]

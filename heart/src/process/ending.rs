@@ -22,7 +22,8 @@ const NOT_EXECUTED: [i32; 2] = [126, 127];
 /// A shell whose command was ended by a signal exits with this code plus the signal's number.
 const SHELL_SIGNALS: i32 = 128;
 
-/// Words with which programs report a failed change of an owner or a user. `gosu` says "switching to".
+/// Keywords in the errors that programs print if they cannot change an owner or switch users. `gosu` prints "switching
+/// to".
 const USER_SWITCHES: [&str; 10] = [
     "chown",
     "ownership",

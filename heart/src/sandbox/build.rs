@@ -251,7 +251,8 @@ pub(super) fn mount_writable(mount: &Mount, new_root: &Path) -> io::Result<()> {
     Ok(bind(&mount.outside, Path::new(&target))?)
 }
 
-/// Opens a directory of the sandbox. Links are resolved as from inside, so they never lead to the node's files.
+/// Opens a directory of the sandbox. Symlinks are resolved inside the sandbox's root, so they never point to the node's
+/// files.
 pub(super) fn open_or_create(root: &File, inside: &Path) -> io::Result<OwnedFd> {
     if inside.as_os_str().is_empty() {
         return Ok(root.try_clone()?.into());

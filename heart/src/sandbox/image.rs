@@ -218,7 +218,7 @@ fn remove_link(root: &File, path: &Path) {
     }
 }
 
-/// A path that leads to an open file.
+/// The path of an open file descriptor under `/proc`.
 pub(crate) fn descriptor_path(file: &impl AsFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd()).into()
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The own network of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// The allocated address on the node, and the program's port that it leads to.
+    /// The allocated address on the node, and the program's port that it is forwarded to.
     pub incoming: Option<(SocketAddr, u16)>,
     /// More ports of the program, which routers can ask for at the allocated address.
     #[serde(default)]
@@ -45,7 +45,7 @@ pub struct Confined {
     pub boundary_file: PathBuf,
     /// Further servers that the program may reach, each as `HOST:PORT`.
     pub offered_servers: Vec<String>,
-    /// The ports of its program. On the loopback interface, they never lead to the node.
+    /// The program's own ports. Loopback connections to them are never forwarded to the node.
     pub own_ports: Vec<u16>,
     /// True if the network also connects out over IPv6.
     pub has_ipv6: bool,

@@ -72,7 +72,7 @@ const REFUSED_FAMILIES: [libc::c_int; 2] = [libc::AF_VSOCK, libc::AF_ALG];
 pub(super) enum CallFilter {
     /// The calls of ordinary programs.
     Application,
-    /// Also the calls with which the builder of a Dockerfile runs its steps.
+    /// The calls of `Application`, plus the calls that a Dockerfile builder needs to run its steps.
     ImageBuild,
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 /// How much of a file a connection holds in memory.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// A body: a text, a part of a file, or empty.
+/// A response body: an in-memory buffer, a range of a file, or empty.
 #[derive(Debug)]
 pub(super) enum ResponseBody {
     Text(Bytes),

@@ -1,4 +1,4 @@
-//! Compresses texts for clients that support it. Each file is compressed once, until its content changes.
+//! Compresses text files for clients that support it. Each file is compressed once, until its content changes.
 
 use std::collections::HashMap;
 use std::io::{self, Read as _};

@@ -35,7 +35,7 @@ impl Mounts {
     pub(super) fn open(site: &Site) -> Result<Option<Self>, Error> {
         let open = |directory: &Path| -> io::Result<Files> {
             std::fs::create_dir_all(directory)?;
-            // Links inside of the directory cannot lead to the rest of the application.
+            // Symlinks in the directory cannot resolve to the application's other files.
             Ok(Files::without_rules(Root::open(&Site::of(directory.canonicalize()?.as_os_str()))?))
         };
 

@@ -65,7 +65,7 @@ pub(crate) struct Memory {
     pub(crate) longest_gap: Duration,
     /// Assignments given so far.
     pub(crate) assignments: usize,
-    /// How many responses have said that the node was removed.
+    /// The number of responses that reported the node's removal.
     pub(crate) removals_sent: usize,
     /// Every state of every instance, in the order in which they were reported.
     pub(crate) history: BTreeMap<InstanceId, Vec<InstanceReport>>,

@@ -129,7 +129,7 @@ async fn application_cannot_see_other_applications() {
 async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
     let (node, _) = node_with(need::CONTROL_GROUPS, |isolation| isolation.control_groups.is_some()).await;
     let limits = Limits { memory: Some(64 << 20), cpu_milli: Some(500), pids: Some(20), disk: Some(5 << 20) };
-    // Three ways for a plain shell to exceed a limit: a text that doubles, a process that forks, a file that grows.
+    // Three ways for a plain shell to exceed a limit: a string that doubles, a process that forks, a file that grows.
     let greedy = [
         ("x=xxxxxxxx; while :; do x=$x$x; done", "used more than its 64 MiB of memory"),
         ("f() { f | f; }; f", "more than its 20 processes and threads"),

@@ -59,7 +59,7 @@ impl Receivers {
         })
     }
 
-    /// Adds a channel that leads to `path`; `arguments` follow `pm notify add`.
+    /// Adds a channel that delivers to `path`; `arguments` follow `pm notify add`.
     pub(crate) async fn add(&self, logins: &Path, path: &str, arguments: &[&str]) -> Result<PmOutput> {
         let arguments = [&["notify", "add"], arguments].concat();
         PmOutput::with_input(logins, &arguments, &format!("{}{path}\r\n", self.http)).await

@@ -43,7 +43,7 @@ fn arguments_of(line: &str) -> Vec<String> {
     line.split_whitespace().skip(1).map(resolve).collect()
 }
 
-/// The lines of the `sh` blocks of a text.
+/// The lines of the `sh` code blocks in `text`.
 fn shell_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut in_block = false;

@@ -24,7 +24,7 @@ use tokio::process::{Child, Command};
 use crate::sources::{MANIFEST, commit, git, push};
 use crate::support::{body, http_client, pm_line};
 
-/// The hostname at which a router leads to the API. Only browsers and git resolve it by themselves.
+/// The hostname that is routed to the API. Only browsers and git resolve it by themselves.
 const HOST: &str = "paasmaker.localhost";
 pub(crate) const USER: &str = "ada";
 pub(crate) const PASSWORD: &str = "it's a $ecret";

@@ -18,7 +18,7 @@ use crate::transport::{anonymous_pool, configuration, plain_pool};
 
 /// How long a pacemaker may take to say that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a pacemaker counts as ready after it has said so.
+/// How long a pacemaker's reported readiness is cached.
 const READY_TTL: Duration = Duration::from_secs(1);
 
 /// How long this node's key is reused. The key changes when a pacemaker is removed.
@@ -37,7 +37,7 @@ pub struct Relay {
     key: Mutex<Option<CachedKey>>,
 }
 
-/// A pacemaker that has said that it is ready.
+/// A pacemaker that has reported that it is ready.
 #[derive(Clone, Debug)]
 struct ReadyPacemaker {
     endpoint: String,

@@ -33,7 +33,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug)]
 pub struct Waker {
     pub(crate) connections: Connections,
-    /// For clusters without certificates.
+    /// The `Authorization` header for clusters without certificates.
     pub(crate) authorization: Option<HeaderValue>,
 }
 

@@ -137,7 +137,7 @@ enum Key {
     Faulty,
 }
 
-/// A text with an anchor that no alias has referred to so far.
+/// A scalar with an anchor that no alias has referenced so far.
 struct UnusedAnchor {
     position: Position,
     path: Path,

@@ -12,7 +12,7 @@ const MISSING_LIBRARY_SIGNS: [(&str, &str); 8] = [
     ("ffi.h: No such file", "libffi-dev"),
 ];
 
-/// Parts of the sentences with which our own build commands stop.
+/// Substrings of the error messages that our own build commands print when they fail.
 const PLATFORM_ERRORS: [&str; 2] = [" on this node: it needs ", "could not fetch "];
 
 /// The reason for a failure, if the output shows a known reason.

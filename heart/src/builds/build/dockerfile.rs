@@ -178,7 +178,7 @@ impl DockerfileBuild<'_> {
     }
 }
 
-/// Opens a file of the source, whose links must not lead to the node's files.
+/// Opens a file of the source. Symlinks must not resolve to the node's files.
 fn open(source: &Path, file: &str) -> io::Result<File> {
     ImageTree::open(source, None, Limits::default())?.resolve(Path::new(file), OFlags::NONBLOCK)
 }

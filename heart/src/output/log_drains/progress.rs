@@ -222,7 +222,7 @@ impl Progress {
 enum LogLocation {
     /// In the instance's directory, where it may still grow.
     Live,
-    /// With the logs of removed instances.
+    /// Among the logs of removed instances.
     Removed,
 }
 

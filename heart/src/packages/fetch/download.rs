@@ -31,9 +31,9 @@ const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Durat
 /// permits: the next attempt may reach another pacemaker.
 #[derive(Clone, Copy)]
 struct DownloadTimeouts {
-    /// For the response.
+    /// The timeout for the start of the response.
     response: Duration,
-    /// For each further piece.
+    /// The timeout for each chunk of the body.
     bytes: Duration,
 }
 

@@ -21,7 +21,7 @@ const FIRST_LINE_MAX_BYTES: u64 = 256;
 /// How many interpreters of interpreters to follow; the kernel's limit.
 const INTERPRETERS_MAX: usize = 4;
 
-/// What some editors write at the beginning of a text.
+/// The UTF-8 byte order mark, which some editors write at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// A script's first line.

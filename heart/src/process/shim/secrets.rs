@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The platform's variables that contain credentials.
 const PLATFORM_SECRETS: [&str; 2] = ["PM_SERVICES", "PM_CRON_KEY"];
 
-/// Secret variables, and the texts to mask in logs.
+/// Secret variables, and the strings to mask in logs.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
     pub(super) variables: BTreeMap<String, String>,
@@ -45,7 +45,7 @@ impl Secrets {
         secrets
     }
 
-    /// The texts to mask.
+    /// The strings to mask.
     pub(crate) fn masked(&self) -> &BTreeSet<String> {
         &self.masked
     }

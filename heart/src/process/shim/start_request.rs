@@ -22,7 +22,7 @@ pub struct LaunchRequest {
     pub(super) marker: String,
     /// Passed in a memory file next to the message, whose length is limited.
     pub(super) secrets: Secrets,
-    /// Also passed next to the message.
+    /// Like `secrets`, the streams are passed alongside the message.
     pub(super) streams: Option<Streams>,
 }
 

@@ -344,7 +344,7 @@ impl Reader {
     }
 }
 
-/// True for a status with which `Redirect` refuses requests.
+/// True if a `Redirect` with this status rejects requests.
 fn is_refusal(status: &str) -> bool {
     let is_number = status.bytes().all(|digit| digit.is_ascii_digit());
     status.eq_ignore_ascii_case("gone") || (is_number && status.starts_with(['4', '5']))

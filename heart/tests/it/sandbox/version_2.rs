@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use testing::{need, require};
 
-/// As Debian's package `user-mode-linux` names it.
+/// The name of the kernel's executable in Debian's `user-mode-linux` package.
 const KERNEL: &str = "linux.uml";
 
 /// What the kernel prints before its first process if the processor is too new for it.

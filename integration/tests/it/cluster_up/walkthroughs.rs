@@ -29,7 +29,7 @@ async fn send_form(servers: &Servers, path: &str, fields: &[&str]) -> Result<Str
     servers.run(&format!("{curl} {} {origin}{path}", fields.join(" "))).await
 }
 
-/// The word that follows a text.
+/// The word that follows `text` in `output`.
 fn word_after<'a>(output: &'a str, text: &str) -> Result<&'a str> {
     let (_, rest) = output.split_once(text).with_context(|| format!("no `{text}` in {output}"))?;
     Ok(rest.split([' ', '\n', ',']).next().unwrap_or_default())

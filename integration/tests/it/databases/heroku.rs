@@ -13,9 +13,9 @@ const PROCFILE: &str = "\
 web: PGSSLMODE=require psql $DATABASE_URL -Atc 'SELECT text FROM notes' > index.html; exec python -m http.server $PORT
 release: psql $DATABASE_URL -c \"CREATE TABLE IF NOT EXISTS notes AS SELECT 'first' AS text\"
 ";
-/// As `heroku config --json` writes them.
+/// Variables in the output format of `heroku config --json`.
 const VARIABLES: &str = r#"{ "DATABASE_URL": "postgres://old", "LEVEL": "debug" }"#;
-/// As `pg_dump` writes the database of an application there.
+/// The database of a Heroku application, in the output format of `pg_dump`.
 const DUMP: &str = "\
 SET transaction_timeout = 0;
 DROP EXTENSION IF EXISTS pg_stat_statements;

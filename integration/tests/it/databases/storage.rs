@@ -128,7 +128,7 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
     })
     .await?;
 
-    // As if a leader had died before it could write the key down.
+    // Simulate a leader that crashed before it could store the key.
     let before = storage.list().await?;
     let accounts = before["accounts"].as_object().context("it has accounts")?;
     let login = accounts.keys().find(|name| name.starts_with("shop_db_")).context("the account says whose it is")?;

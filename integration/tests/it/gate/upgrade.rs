@@ -166,7 +166,7 @@ async fn has_rules_and_kept_files(dev: &DevProcess) -> Result<()> {
     assert_prints(dev, "--workspace staging run hello -- env", &["STAGE="]).await
 }
 
-/// Runs a command whose output must contain these texts.
+/// Runs a command whose output must contain all strings in `expected`.
 async fn assert_prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
     let words: Vec<&str> = line.split(' ').collect();
     let output = dev.pm(&words).await?.success()?.stdout;

@@ -50,7 +50,7 @@ pub(crate) struct Control {
     pub(crate) path: String,
 }
 
-/// The control for the first command in a text.
+/// The control for the first command in `text`.
 pub(crate) fn control_in(text: &str) -> Option<Control> {
     text.split('`').skip(1).step_by(2).find_map(control)
 }
@@ -112,7 +112,7 @@ pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
 /// The longest text that is shown unfolded: about two lines.
 const UNFOLDED_MAX_CHARACTERS: usize = 160;
 
-/// Formats a text as a sentence. A long text is folded away behind its beginning.
+/// Formats `text` as a sentence. If it is long, it is collapsed so that only its beginning shows.
 pub(crate) fn folded(text: &str) -> Markup {
     if text.chars().count() <= UNFOLDED_MAX_CHARACTERS {
         return html! { div { (sentence(text)) } };

@@ -246,7 +246,7 @@ async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageRe
 
     match new_session(&visitor, proof).await {
         Ok(token) => Ok(FormResponse::SignIn(token, "/account?changed=true")),
-        // The visitor is still signed in, so these refusals must not lead to the sign-in page.
+        // The visitor is still signed in, so these errors must not redirect to the sign-in page.
         Err(refusal) if is_code_problem(&refusal.0) && form.code.trim().is_empty() => {
             Err(unchanged("Enter the code from your authenticator app."))
         }

@@ -72,7 +72,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     .fold(Router::new(), Router::merge)
 }
 
-/// A page that a menu leads to.
+/// A page that a menu links to.
 pub(super) struct Tab {
     /// The tab's path, relative to the application's path.
     path: &'static str,

@@ -20,8 +20,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route(ENTER_PATH, get(enter))
 }
 
-/// Responds with a page instead of a redirect, because the security policy does not let the sign-in form lead to
-/// another site.
+/// Responds with a page, because the security policy does not let the sign-in form redirect to another site.
 async fn enter(visitor: Visitor, uri: Uri, Query(request): Query<EntryRequest>) -> Response {
     let url = match visitor.change(&CREATE_TICKET, (), &request).await {
         Ok(ticket) => ticket.url,

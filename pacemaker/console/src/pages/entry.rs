@@ -46,7 +46,7 @@ impl ReturnQuery {
         Self { next, ..Self::default() }
     }
 
-    /// The path to return to; `/` if the link leads to another site.
+    /// The path to return to, or `/` if `next` points to another site.
     pub(super) fn page(&self) -> &str {
         let is_local =
             self.next.starts_with('/') && !self.next.starts_with("//") && !self.next.contains(['\\', '\r', '\n', '\t']);

@@ -220,7 +220,7 @@ impl Application {
         })
     }
 
-    /// The kept directories that the volumes of a version start with, while an update leads to that version.
+    /// The kept directories that the volumes of `version` start with, while an update to that version is in progress.
     fn inheritance(&self, version: &Version) -> Option<Inheritance> {
         let update = self.update.filter(|update| update.version == version.number)?;
         let has_stopped = update.stage >= UpdateStage::Migrating;

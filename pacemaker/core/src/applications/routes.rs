@@ -271,8 +271,8 @@ impl State {
         })
     }
 
-    /// The names that lead to a version when it is current: the generated ones first, then the manifest's, then the
-    /// application's domains.
+    /// The hostnames that are routed to a version when it is current: the generated ones first, then the manifest's,
+    /// then the application's domains.
     pub(crate) fn current_hostnames(
         &self,
         application: &Application,
@@ -341,7 +341,7 @@ fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
     version.types().filter(|instance_type| instance_type.is_public())
 }
 
-/// The versions that the application's shared names lead to, the latest target last.
+/// The versions that the application's shared hostnames are routed to, with the latest target last.
 fn serving_versions(application: &Application) -> impl Iterator<Item = &Version> {
     let numbers: [Option<VersionNumber>; 2] = match application.switch {
         Some(switch) => match switch.phase {
@@ -356,7 +356,7 @@ fn serving_versions(application: &Application) -> impl Iterator<Item = &Version>
 /// Merges the routes of two versions under one name. The later version determines the type.
 fn merge(earlier: &mut Route, later: &Route) {
     if !rules::same_forwarding(&earlier.rules, &later.rules) {
-        // One route cannot lead to both, so the later version takes over as soon as it can.
+        // One route cannot forward to both versions, so the later version takes over as soon as it can.
         if !later.backends.is_empty() || earlier.backends.is_empty() {
             earlier.clone_from(later);
         }

@@ -8,7 +8,7 @@ use crate::records::health::ReleaseWatch;
 use crate::transition::Transition;
 
 impl Transition<'_> {
-    /// Makes the hostnames lead to both versions.
+    /// Routes the hostnames to both versions.
     pub(crate) fn begin_switch(&mut self, id: ApplicationId, to: VersionNumber) {
         let generation = self.index();
         let since = self.now();

@@ -47,7 +47,7 @@ pub struct CronCall {
     pub command: Option<String>,
     /// The `Host` of the request.
     pub host: String,
-    /// For HTTP basic authentication.
+    /// The credentials for HTTP basic authentication.
     pub credentials: Option<BasicCredentials>,
     /// The time limit of the whole attempt.
     pub timeout: Span,

@@ -42,7 +42,7 @@ impl State {
         Some(run_view(self.cron_runs.get(&run)?))
     }
 
-    /// The crons that a text names: `TYPE/NAME`, or just a name for every type that has it.
+    /// The crons that match `text`: either `TYPE/NAME`, or a bare name, which matches in every instance type.
     pub fn find_crons(&self, application: ApplicationId, text: &str) -> Vec<CronKey> {
         let Some(application) = self.applications.get(&application) else {
             return Vec::new();

@@ -37,7 +37,7 @@ const PLUGIN_PATH: &str =
 #[derive(Debug)]
 pub(super) struct Engine {
     major: u32,
-    /// None for the node's own programs.
+    /// The directory of the programs. `None` means the programs that are installed on the node.
     directory: Option<PathBuf>,
 }
 

@@ -27,7 +27,7 @@ use crate::sandbox::network::Confined;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two lookups of the names of offered servers.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// The longest delay of a start by a name server. A name matters only if it leads to a node.
+/// How long a DNS lookup may delay a start. A name matters only if it resolves to a node.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Link-local addresses with the metadata of most clouds, the metadata of Alibaba and Azure, and multicast addresses.

@@ -18,7 +18,8 @@ use crate::machine::listening::{PEERS, has_listener};
 use crate::machine::tools::run_tool;
 use crate::process::shim::interfaces::{self, DirectPath};
 
-/// The address of the path that tests the firewall. It leads to the forwarder, because servers log empty connections.
+/// The address of the path that tests the firewall. It is routed to the forwarder, because servers log empty
+/// connections.
 const PROBE_ADDRESS: SocketAddrV4 = SocketAddrV4::new(PEERS, 1);
 /// The time between two tests of the firewall.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ pub(super) struct Decoding {
     pub(super) read: usize,
 }
 
-/// Decodes the beginning of a text, and returns how many bytes it has read; none if the text ends too early.
+/// Decodes the start of the input. Returns the number of bytes consumed, or `None` if the input is incomplete.
 type Decode = fn(&[u8], &mut Vec<u8>) -> Option<usize>;
 
 impl Decoding {

@@ -18,7 +18,7 @@ const CHUNK_MAX_BYTES: usize = 64;
 /// secrets are not passwords, which `Authorization: Basic` contains in this form.
 const IN_BASE64_BYTES: std::ops::RangeInclusive<usize> = 6..=1024;
 
-/// The texts to search for.
+/// The strings to search for.
 pub(crate) struct Masks {
     finder: AhoCorasick,
     /// Sorted.
@@ -101,7 +101,7 @@ fn forms_of(secret: &[u8]) -> Vec<Vec<u8>> {
     forms
 }
 
-/// Splits a text into pieces of equal length, which may overlap.
+/// Splits `text` into chunks of equal length, which may overlap.
 fn chunks_of(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let count = text.len().div_ceil(CHUNK_MAX_BYTES);
     let length = text.len().div_ceil(count.max(1));

@@ -90,7 +90,7 @@ impl Writer {
         Ok(Self { directory: directory.to_owned(), limits, file, times, start, written, masking: None })
     }
 
-    /// Masks these texts in all further output.
+    /// Masks `secrets` in all further output.
     pub(crate) fn masking<'a>(mut self, secrets: impl IntoIterator<Item = &'a String>) -> Self {
         self.masking =
             Masks::of(secrets).map(|masks| MaskingState { masker: Masker::new(Arc::new(masks)), pending: Vec::new() });

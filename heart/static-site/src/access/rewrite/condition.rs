@@ -113,7 +113,7 @@ impl Test {
     }
 }
 
-/// Splits a text such as `%{REQUEST_URI}::$1`; none if it refers to the previous condition.
+/// Splits a string such as `%{REQUEST_URI}::$1`. Returns `None` if it references the previous condition.
 fn parts(text: &str) -> Option<Vec<Part>> {
     let mut parts = Vec::new();
     let mut rest = text;

@@ -134,7 +134,7 @@ impl DomainForm {
     }
 }
 
-/// The result of a check is shown only once, so reloading its page leads to the list.
+/// The result of a check is shown only once, so reloading its page redirects to the list.
 async fn redirect_to_list(Path(id): Path<ApplicationId>) -> Redirect {
     Redirect::to(&format!("/apps/{id}/domains"))
 }

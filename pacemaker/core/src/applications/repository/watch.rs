@@ -131,7 +131,7 @@ impl State {
                 is_asked: watch.is_asked,
                 is_overruled,
                 follows_live: !is_overruled && lineage.any(|commit| application.is_live(commit)),
-                // These two fields lead to verdicts that older pacemakers cannot read.
+                // These two fields produce verdicts that older pacemakers cannot read.
                 was_deployed: supports_held_commits && has_seen(application, commit),
                 expects_checks: supports_held_commits && findings.has_checks,
             });

@@ -121,7 +121,7 @@ impl State {
     }
 }
 
-/// Makes `prefix` lead to `target`, and to the target's own paths, behind the restrictions of the hostname.
+/// Routes `prefix` to `target` and to the target's own paths. The restrictions of the hostname still apply.
 fn mount(host: &mut Route, prefix: &str, strip: &str, mut target: Route) {
     target.weighted = None;
     target.change_all(&|route| {

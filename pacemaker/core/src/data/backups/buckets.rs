@@ -22,7 +22,7 @@ use crate::transition::Transition;
 /// Sets where new backups are kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepBackups {
-    /// None for the pacemakers.
+    /// `None` means that backups are stored on the pacemakers.
     pub bucket: Option<Bucket>,
     /// Known buckets that are actually the same bucket at another address. They get the new address and key.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

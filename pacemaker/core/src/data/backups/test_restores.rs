@@ -148,7 +148,7 @@ impl Backups {
         let full_test = NextTest { backup: newest, depth: TestDepth::Full, can_wait: false };
 
         if let Some(failed) = self.failed_test() {
-            // Only a full test may end the alarm.
+            // Only a full test may clear the alarm.
             let is_due = is_untested || now.since(failed.at) >= RETRY_INTERVAL;
             return is_due.then_some(full_test);
         }
