@@ -285,7 +285,7 @@ impl BackupRunner {
         let (consistency_sender, mut consistency) = oneshot::channel();
         if transfer.has_client() {
             let client = self.backup_client(attempt, &transfer).await?;
-            // Only the client of a directory has a report.
+            // Only the backup client of a directory reports on consistency.
             let on_end = |line: &str| {
                 // Sending fails only if this attempt has already ended.
                 consistency_sender.send(serde_json::from_str(line).ok()).unwrap_or_default();

@@ -10,7 +10,7 @@ use common::time::{Span, Timestamp};
 /// A wall clock; all clones show the same time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WallClock {
-    /// None for the system's clock.
+    /// `None` means that the system clock is used without scaling.
     scale: Option<Scale>,
 }
 

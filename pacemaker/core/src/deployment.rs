@@ -71,7 +71,7 @@ pub struct DeploymentOptions {
     pub update_tools: Option<Timestamp>,
     /// True for a safe update.
     pub backup: bool,
-    /// The databases that the project's files name.
+    /// The databases that the project's files reference.
     pub suggested_services: Vec<SuggestedService>,
     /// The settings to set.
     pub settings: Vec<NewSetting>,

@@ -24,7 +24,7 @@ use crate::transition::Transition;
 /// The port under which a type is reached if it does not name a port.
 const HTTP_PORT: u16 = 80;
 
-/// A command's name in its network, if the name of its type already leads to instances.
+/// A command's name in its network, if the name of its type already resolves to instances.
 const COMMAND_NAME: &str = "pm-command";
 
 fn full_name(application: &Application, name: &str) -> String {
@@ -143,8 +143,8 @@ impl State {
         }
     }
 
-    /// Like [`Self::network_of`], for a release command or a one-off command. The name of the command's own type leads
-    /// to the instances too, and types whose release has not started are reached in the current release.
+    /// Like [`Self::network_of`], for a release command or a one-off command. The name of the command's own type also
+    /// resolves to that type's instances. Types whose release has not started resolve to the current release.
     pub(crate) fn network_of_command(
         &self,
         node: NodeId,

@@ -1,4 +1,4 @@
-//! Cuts texts to the limits of the state, or refuses them.
+//! Truncates or rejects strings that exceed the limits of the state.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::limits::{MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
 use crate::records::outcome::{Rejection, RejectionCode};
 
-/// The longest beginning of a text that fits into this many bytes.
+/// The longest prefix of `text` that fits into this many bytes.
 pub(crate) fn truncate(text: &str, bytes: usize) -> String {
     let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or_default();
     text.get(..end).unwrap_or_default().to_owned()
@@ -18,14 +18,14 @@ pub(crate) fn truncate_message(text: &str) -> String {
     truncate(text, MESSAGE_MAX_BYTES)
 }
 
-/// The longest end of a text that fits into this many bytes.
+/// The longest suffix of `text` that fits into this many bytes.
 pub(crate) fn tail(text: &str, bytes: usize) -> String {
     let start =
         (text.len().saturating_sub(bytes)..=text.len()).find(|start| text.is_char_boundary(*start)).unwrap_or_default();
     text.get(start..).unwrap_or_default().to_owned()
 }
 
-/// Checks a text that a user or a node provides as a name.
+/// Validates a string that a user or a node provides as a name.
 pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
     let count = text.chars().count();
     if count == 0 || count > NAME_MAX_CHARACTERS || text.chars().any(char::is_control) {

@@ -27,7 +27,7 @@ pub(crate) enum Inheritance {
     SamePackage,
     /// The release is built with the same tool versions, as far as its requests allow them.
     SameVersions,
-    /// It is built with newer versions, within the series that are supported at this time.
+    /// The release is built with newer tool versions, within the series that are supported at this time.
     Update(Timestamp),
 }
 

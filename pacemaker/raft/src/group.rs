@@ -80,7 +80,7 @@ impl Proposer {
     /// Resolves when the group may differ from `seen`.
     pub async fn group_changed(&self, seen: &Group) {
         let seen = seen.normalized();
-        // Only the metrics that change all the time show how far a learner has come.
+        // A learner's replication progress appears only in the metrics that change constantly.
         let has_learners = seen.members.iter().any(|member| !member.is_voter);
         self.wait_until(|metrics| Group::from_metrics(metrics).normalized() != seen, has_learners).await;
     }

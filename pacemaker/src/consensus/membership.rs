@@ -65,7 +65,7 @@ pub(crate) struct Members {
 /// Why a member could not be removed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemoveError {
-    /// It is not in the group.
+    /// The node is not a member of the group.
     #[error("node {0} is not in the group of pacemakers")]
     NotMember(NodeId),
     /// The remaining members would have no majority.

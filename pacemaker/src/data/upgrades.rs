@@ -146,7 +146,7 @@ impl BackupRunner {
                     Some(major) => self.server_task(server, "check-to", &[major.into()]).await?,
                     None => self.server_task(server, "check", upgrade.undoes.as_slice()).await?,
                 };
-                // `parse_major_version` refuses the empty versions that a malformed output leads to.
+                // Malformed output yields empty versions, which `parse_major_version` rejects.
                 let (from, to) = output.split_once(' ').unwrap_or_default();
                 let from = parse_major_version(from)?;
                 let to = parse_major_version(to)?;

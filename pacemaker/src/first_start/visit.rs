@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most addresses that are visited: one for each application of a workspace.
 const ADDRESSES_MAX: usize = 8;
-/// The most redirects from the first page, which often leads to a login.
+/// The maximum number of redirects to follow from the first page, which often redirects to a login.
 const REDIRECTS_MAX: usize = 5;
 /// The part of a page that is read. Debug pages name the error at the top.
 const PAGE_MAX_BYTES: usize = 256 * 1024;

@@ -71,7 +71,7 @@ impl Failure {
         self
     }
 
-    /// Adds a header with a text, unless the text has characters that no header may have.
+    /// Adds a header, unless `text` contains characters that are invalid in a header value.
     pub(crate) fn with_text_header(mut self, name: HeaderName, text: &str) -> Self {
         if let Ok(value) = HeaderValue::try_from(text) {
             self.headers.append(name, value);

@@ -78,7 +78,7 @@ fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, numb
     Ok(())
 }
 
-/// The service, if dumps are loaded next to its data.
+/// Creates the service's `Transfer`. Fails unless dumps can be loaded next to its live data.
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
     let transfer = Transfer::new(application, service, &api.context).map_err(|error| copy_failed(service, &error))?;
     let is_supported = api.read(State::protocol).supports(Feature::ReplacedData);

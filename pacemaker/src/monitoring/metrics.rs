@@ -27,7 +27,7 @@ pub(crate) struct Metrics {
     pub(crate) package_bytes_received: Counter,
     /// Bytes of packages that were sent.
     pub(crate) package_bytes_sent: Counter,
-    /// Packages that the state names but this disk lacks.
+    /// Packages that the state references but that are missing from this disk.
     pub(crate) packages_missing: Gauge,
     /// Passes of the leader's loop.
     pub(crate) ticks: Counter,

@@ -10,7 +10,7 @@ use reqwest::{Method, RequestBuilder};
 #[derive(Clone, Debug)]
 pub(crate) struct NodeRequests {
     pub(crate) connections: Connections,
-    /// For clusters without certificates.
+    /// The bearer token that authenticates requests in clusters without certificates.
     pub(crate) token: Secret,
 }
 

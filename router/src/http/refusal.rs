@@ -61,7 +61,7 @@ pub(crate) enum Refusal {
     Overloaded,
     /// The cluster has removed this router's node, so its instances' addresses may belong to other applications now.
     Removed,
-    /// A path that leads to another type contains `..`.
+    /// A path that is routed to another type contains `..`.
     BadPath,
     /// The type is a TCP service.
     NotHttp,

@@ -18,7 +18,7 @@ pub(crate) const GUESS_RATE: RequestRate = RequestRate { count: 60, per: Span::s
 /// The wrong passwords of one address for all names together: ten colleagues in one office.
 pub(crate) const ADDRESS_GUESS_RATE: RequestRate = RequestRate { count: 600, ..GUESS_RATE };
 
-/// As long as a session of the login.
+/// The lifetime of a password session, which equals that of a login session.
 const SESSION_AGE: Span = Span::seconds(12 * 3600);
 
 /// The name for which the visitor has sent a password, right or wrong.

@@ -1,4 +1,4 @@
-//! Paths that lead to another instance type.
+//! Paths that are routed to another instance type.
 
 /// True if a path has `..` in any spelling that a server might resolve, and so could leave its prefix.
 pub(crate) fn has_traversal(path: &str) -> bool {

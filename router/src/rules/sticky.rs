@@ -10,7 +10,7 @@ use super::visitor::Visitor;
 /// Longer than the sessions that applications keep in memory.
 const COOKIE_MAX_AGE: Span = Span::seconds(30 * 24 * 3600);
 
-/// One hostname can lead to several sticky types.
+/// The cookie's name includes the type, because one hostname can be routed to several sticky types.
 pub(super) fn cookie_name(route: &Route) -> String {
     format!("instance_{}_{}", route.application, route.instance_type)
 }

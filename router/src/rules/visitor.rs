@@ -10,7 +10,7 @@ use node::rule_key::RuleKey;
 
 /// The beginning of the names of the router's cookies.
 const COOKIE_PREFIX: &str = "pm_router_";
-/// The prefix over HTTPS, with which browsers keep sibling hostnames from setting these cookies.
+/// The cookie prefix for HTTPS. Browsers prevent sibling hostnames from setting cookies with this prefix.
 const SECURE_PREFIX: &str = "__Host-pm_router_";
 
 /// The facts about a request that are not in its headers.

@@ -120,7 +120,7 @@ async fn a_post_is_never_sent_twice() {
 
 #[tokio::test]
 async fn connections_that_backends_close_when_idle_fail_no_request() {
-    // Answers once and closes the connection a moment later, without having said so.
+    // The backend responds once and closes the connection a moment later, without sending `Connection: close`.
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 4096];
         if let Ok(1..) = stream.read(&mut buffer).await {

@@ -41,7 +41,7 @@ async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
         let mut command = Command::new(&slowhttptest);
         command
             .args([mode, "-u", &format!("http://{}{path}", world.address())])
-            // For four seconds; each connection says something every second.
+            // Run for four seconds. Each connection sends data every second.
             .args(["-l", "4", "-c", connections, "-r", "100", "-i", "1"]);
         tools.spawn(output(command));
     }

@@ -29,7 +29,7 @@ pub struct Baseline {
     running: Definition,
     current: Option<VersionNumber>,
     job: Option<JobId>,
-    /// The command, if the application returns to a point.
+    /// The `ReturnToPoint` command, if the change returns the application to a point.
     returning: Option<ReturnToPoint>,
 }
 

@@ -34,7 +34,7 @@ pub struct Define {
     pub wanted: Box<Definition>,
     /// The operation that derived it.
     pub operation: Operation,
-    /// As in [`Deploy`].
+    /// The key that signs cron requests, as in [`Deploy`].
     pub cron_key: Option<Secret>,
     /// If given, the job of the release ends with its observation.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -86,7 +86,7 @@ impl Transition<'_> {
         self.state.deleted.drain(..surplus);
     }
 
-    /// Drops the definition with which an application has come back.
+    /// Removes a restored application's definition from the list of deleted applications.
     pub(super) fn forget_deleted(&mut self, id: ApplicationId) {
         let State { applications, deleted, .. } = &mut *self.state;
         if let Some(application) = applications.get(&id)

@@ -23,7 +23,7 @@ use crate::text::truncate_message;
 pub enum Unmentioned {
     /// It stays.
     Keep,
-    /// It is removed.
+    /// Anything that the document omits is removed.
     Prune,
 }
 

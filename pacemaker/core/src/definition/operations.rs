@@ -156,7 +156,7 @@ impl Definition {
         }
     }
 
-    /// The definition with which a deleted application comes back.
+    /// The definition used to restore a deleted application.
     #[must_use]
     pub fn undeleted(self, is_free: impl Fn(&HostPattern) -> bool) -> Self {
         Self {

@@ -103,7 +103,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// True if the project's files name a database, or another workspace has both the database and the paths.
+    /// True if the project's files reference a database, or another workspace has both the database and the paths.
     fn has_suggested_database(&self) -> bool {
         // A plan suggests no database that a failed deployment has added.
         let is_planned = self.spec.instance_types.iter().any(|spec| spec.env.contains_key(PLAN));

@@ -52,7 +52,8 @@ impl Draft<'_> {
         self.spec.add_services(&self.wanted.services);
     }
 
-    /// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
+    /// True unless the application has a service of this name or kind, or a setting that points to an external
+    /// database.
     fn lacks_service(&self, suggested: &SuggestedService) -> bool {
         let application = &self.application;
         let plugin = suggested.plugin.as_str();

@@ -19,11 +19,11 @@ use crate::state::State;
 /// The desired state of one instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DesiredInstance {
-    /// It has a process.
+    /// The instance should have a process.
     Running,
-    /// It has a directory, but no process.
+    /// The instance should have a directory, but no process.
     Registered,
-    /// It is removed.
+    /// The instance should be removed.
     Gone,
 }
 

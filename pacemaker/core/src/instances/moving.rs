@@ -104,7 +104,7 @@ impl State {
 pub enum MoveProgress {
     /// The instance waits for its replacement, or for its last requests.
     Moving,
-    /// It is gone.
+    /// The original instance is gone.
     Moved,
     /// The instance's replacement has failed.
     Staying,

@@ -13,11 +13,11 @@ use crate::state::State;
 /// How far an instance must be for a step to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
-    /// It has a node.
+    /// The instance is assigned to a node.
     Placed,
-    /// It is installed.
+    /// The instance is installed.
     Registered,
-    /// It has a process.
+    /// The instance has a process.
     Started,
     /// The instance has passed its start check.
     Healthy,

@@ -225,7 +225,7 @@ pub(crate) struct Requirements {
     /// The architecture of each tool; none if it has no toolchain yet.
     architectures: Vec<Option<String>>,
     capability: Option<&'static str>,
-    /// As JSON.
+    /// The tags, serialized as JSON.
     tags: String,
     zone: Option<String>,
     node: Option<String>,

@@ -40,7 +40,7 @@ pub struct ContinueFirstStart {
     pub job: JobId,
     /// The notices and the warnings.
     pub findings: Vec<PlanItem>,
-    /// None to end the job.
+    /// The remedy to apply. `None` ends the job.
     pub remedy: Option<Remedy>,
 }
 

@@ -35,7 +35,7 @@ pub struct AskApproval {
 pub struct DecideApproval {
     /// The number of the request.
     pub number: u64,
-    /// The login with which an approver confirms the request. None rejects the request.
+    /// The login that an approver uses to confirm the request. `None` rejects the request.
     pub login: Option<Box<LogIn>>,
 }
 

@@ -487,7 +487,7 @@ impl Application {
         is_warm || is_replaced
     }
 
-    /// True if a switch leads to a version with the same code, settings and services: a restart, or a rollback of one.
+    /// True if a switch targets a version with the same code, settings and services: a restart, or its rollback.
     pub fn is_restart(&self, switch: Switch) -> bool {
         let content = |number: VersionNumber| {
             let version = self.versions.get(&number)?;
@@ -611,7 +611,7 @@ pub struct Switch {
 /// The phases of a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SwitchPhase {
-    /// The hostnames lead to both versions.
+    /// The hostnames are routed to both versions.
     Both,
     /// Exclusive types of the old version stop, and exclusive types of the new version start.
     Handover,

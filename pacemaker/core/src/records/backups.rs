@@ -97,7 +97,7 @@ pub struct Backup {
 pub struct BackupReadInfo {
     /// The backup has everything that was written before this time.
     pub began: Timestamp,
-    /// Only for a directory.
+    /// The consistency of the files. Only set for the backup of a directory.
     pub consistency: Option<FileConsistency>,
 }
 

@@ -28,12 +28,12 @@ pub struct Replication {
 /// The progress of a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StandbyPhase {
-    /// It is catching up, and the primary serves alone.
+    /// The standby is catching up, and the primary serves alone.
     #[default]
     Joining,
     /// The primary is told to wait for it, but has not confirmed that yet.
     Pairing,
-    /// It has every acknowledged write, and may be promoted.
+    /// The standby has every acknowledged write, and may be promoted.
     InSync,
 }
 

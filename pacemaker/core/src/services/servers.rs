@@ -84,7 +84,7 @@ pub enum ServerState {
         /// Its port.
         port: u16,
     },
-    /// It is not running, or not yet. The text says why.
+    /// The server is not running, or not yet. The string is the reason.
     Waiting(String),
     /// It could not be started, and will not be retried. The text says why.
     Failed(String),

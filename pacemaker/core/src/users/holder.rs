@@ -13,7 +13,7 @@ use crate::state::State;
 /// The holder of a valid secret, and what it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// None for the cluster's first token.
+    /// The token's ID. `None` means the cluster's first token.
     pub token: Option<TokenId>,
     /// The name in the audit log.
     pub name: String,

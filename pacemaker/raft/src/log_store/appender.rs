@@ -25,7 +25,7 @@ pub(super) struct Appender {
     journal: Journal,
     tail: Arc<Mutex<Tail>>,
     flush_seconds: Histogram,
-    /// Frames since the last frame that said what is committed.
+    /// The number of frames since the last frame that recorded the commit position.
     since_commit: u32,
     /// True while nothing follows the last frame.
     is_unsealed: bool,

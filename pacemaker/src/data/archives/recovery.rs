@@ -106,7 +106,7 @@ impl Recoveries {
 }
 
 impl BackupRunner {
-    /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
+    /// A dump of the database as it was at an archived time. Each retry runs on the next eligible node.
     pub(crate) async fn replay(&self, order: &OrderRecovery, failure_count: usize) -> io::Result<Content> {
         let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
             io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")

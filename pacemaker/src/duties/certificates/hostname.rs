@@ -112,7 +112,7 @@ impl CertificateIssuer {
         self.limits.lock().limited_until(&authority.name(), now)
     }
 
-    /// Postpones a hostname together with all others. What the authority said about it before is kept.
+    /// Postpones a hostname together with all others. Keeps the reason for its previous failure.
     async fn postpone(&self, name: &str, until: Timestamp) {
         let last_reason =
             self.context.read(|state| state.certificates().failures.get(name).map(|failure| failure.why.clone()));

@@ -1,4 +1,4 @@
-//! Checks whether a hostname leads to the routers of this cluster, and says what is missing if it does not.
+//! Checks whether requests for a hostname reach this cluster's routers, and reports what is missing if they do not.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -64,7 +64,7 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     let client = node::http::builder()
         .no_proxy()
         .redirect(Policy::custom(|attempt| {
-            // Any user can add a domain, so a redirect must not lead to other paths of internal servers.
+            // Any user can add a domain, so redirects to other paths of internal servers must not be followed.
             if attempt.url().path() == CHECK_PATH && attempt.previous().len() <= REDIRECTS_MAX {
                 attempt.follow()
             } else {
@@ -98,7 +98,7 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
 }
 
 impl LookupResult {
-    /// What is missing for the hostname to lead to a router; none if it does.
+    /// Describes what is missing for requests for the hostname to reach a router. Returns `None` if they already do.
     pub(crate) fn missing(&self, name: &str, port: u16, routers: &[IpAddr]) -> Option<String> {
         let addresses = network::list(&self.addresses);
         let record = format!("a DNS record that leads `{name}` to a router: {}", network::list(routers));

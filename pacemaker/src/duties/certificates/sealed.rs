@@ -45,7 +45,7 @@ pub(crate) fn seal_eab_key(sealer: &Sealer, key: &Secret) -> Sealed {
     sealer.seal(EAB_KEY, key.reveal())
 }
 
-/// Opens the key with which the authority identifies its customer.
+/// Decrypts the external account binding (EAB) key, which identifies the customer to the certificate authority.
 pub(super) fn open_eab_key(sealer: &Sealer, external: &ExternalAccount) -> Result<Secret, OpenError> {
     sealer.open(EAB_KEY, &external.key.0).map(Secret::new)
 }

@@ -81,7 +81,7 @@ pub(super) struct Stop {
 pub(super) enum Interruption {
     /// A newer run replaced it.
     Replaced,
-    /// It is considered lost, and the run continues with the next attempt, perhaps elsewhere.
+    /// The attempt is considered lost, and the run continues with the next attempt, perhaps elsewhere.
     Superseded,
     /// The pacemaker is stopping.
     Shutdown,

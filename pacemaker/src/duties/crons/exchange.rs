@@ -35,9 +35,9 @@ pub(super) struct CompleteResponse {
 /// How a body ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BodyEnd {
-    /// As its headers said.
+    /// The body ended as the headers specified.
     Complete,
-    /// It has more than [`BODY_READ_BYTES`].
+    /// The body is longer than [`BODY_READ_BYTES`].
     TooLong,
     /// The connection was closed early, after this many bytes.
     BrokenOff(u64),

@@ -62,7 +62,7 @@ impl RunningAttempt {
 }
 
 impl InFlight {
-    /// Also returns the receiver of its reports.
+    /// Creates the set of in-flight attempts and the receiver of their reports.
     pub(super) fn new(caller: CronCaller, metrics: Metrics) -> (Self, mpsc::Receiver<PendingReport>) {
         let (reporter, reports) = Reporter::new(TOTAL_MAX);
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);

@@ -17,7 +17,7 @@ use crate::auth::sealing::Sealer;
 
 type Entries = BoxStream<'static, LogEntry>;
 
-/// The texts to mask for all releases, longest first, because one may contain another.
+/// The strings to mask for all releases, longest first, because one may contain another.
 pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<String> {
     let mut sealed = BTreeSet::new();
     for version in application.versions.values() {

@@ -11,8 +11,8 @@ pub(super) fn simplify(schema: &mut Schema) {
     convert_to_enum(schema);
 }
 
-/// Turns a choice of fixed texts into an `enum`, whose description says what each of them means. Given a choice of
-/// schemas, a generator may write a client that understands only the first.
+/// Converts a `oneOf` of string constants into an `enum`, whose description explains each value. Given a `oneOf`, a
+/// generator may write a client that understands only the first schema.
 fn convert_to_enum(schema: &mut Schema) {
     let Some(Value::Array(choices)) = schema.get("oneOf") else {
         return;

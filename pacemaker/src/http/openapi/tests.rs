@@ -222,7 +222,7 @@ fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     }
 }
 
-/// The fixed texts that a schema allows.
+/// The string constants that a schema allows.
 fn texts(schema: &Value) -> BTreeSet<&str> {
     let choices = schema["oneOf"].as_array().into_iter().flatten().filter_map(|choice| choice["const"].as_str());
     choices.chain(schema["enum"].as_array().into_iter().flatten().filter_map(Value::as_str)).collect()

@@ -73,7 +73,7 @@ pub(crate) struct Server {
     /// `https://s3.example.com`.
     pub(crate) endpoint: String,
     pub(crate) region: String,
-    /// None for servers other than Amazon's.
+    /// The Amazon cloud that the server belongs to, or `None` for other providers.
     cloud: Option<&'static Cloud>,
     key: Key,
     client: reqwest::Client,

@@ -75,7 +75,7 @@ impl RespClient {
         Ok(self.number()? > 0)
     }
 
-    /// A text that changes whenever a database is emptied.
+    /// A string that changes whenever a database is flushed.
     pub(super) fn flushes(&mut self) -> io::Result<String> {
         let info = self.info(b"commandstats")?;
         Ok(info.lines().filter(|line| line.starts_with("cmdstat_flush")).collect())
@@ -135,12 +135,12 @@ impl RespClient {
         number(&read_bulk(&mut self.reader, KEY_MAX_BYTES)?)
     }
 
-    /// For reading the bytes of a string.
+    /// The underlying reader, for reading the bytes of a string.
     pub(super) fn reader(&mut self) -> &mut impl BufRead {
         &mut self.reader
     }
 
-    /// For writing the bytes of a command.
+    /// The underlying writer, for writing the bytes of a command.
     pub(super) fn writer(&mut self) -> &mut impl Write {
         &mut self.writer
     }

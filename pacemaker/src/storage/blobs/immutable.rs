@@ -49,11 +49,11 @@ pub(super) struct StoredFiles {
     pub(super) directory: &'static str,
     /// The URL path of a peer's copies. Each copy is below this path, under its digest.
     pub(super) replicas: &'static str,
-    /// The files that the state names; the others are deleted.
+    /// Lists the blobs that the state references. All other blobs are deleted.
     pub(super) referenced: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
 }
 
-/// A file that the state names.
+/// A blob that the state references.
 #[derive(Debug)]
 pub(super) struct ReferencedFile<'a> {
     pub(super) digest: &'a Digest,

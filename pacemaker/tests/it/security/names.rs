@@ -24,7 +24,7 @@ use crate::node::FakeNode;
 
 const PASSWORD: &str = "four green words";
 
-/// The names that a request refers to. These texts appear in no other response.
+/// The names that a request refers to. These strings appear in no other response.
 struct Names {
     workspace: &'static str,
     application: &'static str,

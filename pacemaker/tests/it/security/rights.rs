@@ -52,9 +52,9 @@ enum Caller {
     /// Signed by the authority of another cluster.
     Stranger,
     Administrator,
-    /// With a token for the whole cluster.
+    /// A user with a token for the whole cluster.
     Token(UserRole),
-    /// With a token of this role for a workspace that contains nothing that the request names.
+    /// A user with a token of this role for a workspace that contains nothing that the request references.
     Elsewhere(UserRole),
     /// A token that is valid only in clusters without certificates.
     NodeToken,
@@ -302,7 +302,7 @@ enum Outcome {
     Answered,
     Unauthenticated,
     Forbidden,
-    /// As if there were no such thing.
+    /// The API responds as if the resource did not exist.
     Hidden,
     /// The connection ends in the handshake.
     NoConnection,

@@ -10,7 +10,7 @@ pub(super) enum Chunks {
     Size(u64),
     /// After the size, in the same line.
     Extension(u64),
-    /// Before the end of that line.
+    /// Before the end of the line with the chunk's size.
     SizeEnd(u64),
     /// In a chunk, with this many bytes left, including its line end.
     Data(u64),

@@ -158,7 +158,7 @@ impl RequestFilter {
     }
 }
 
-/// None for a line that is still being written, or that a full disk cut off.
+/// Parses a log line. Returns `None` if it is still being written, or was truncated because the disk was full.
 fn parse(bytes: &[u8]) -> Option<LogLine> {
     let stored: StoredLine = serde_json::from_slice(bytes).ok()?;
     Some(LogLine {

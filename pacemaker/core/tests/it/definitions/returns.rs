@@ -72,7 +72,7 @@ fn assert_runs(world: &mut World) {
 }
 
 /// Disturbs a job after each of the entries that it adds to the log. `begin` returns the cluster, the command that
-/// begins the job, and the state that the job leads to.
+/// begins the job, and the expected state after the job.
 fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
     for (name, disturb) in DISTURBANCES {
         for entries in 0.. {

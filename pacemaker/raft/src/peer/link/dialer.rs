@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const INITIAL_DELAY: Duration = Duration::from_millis(20);
 /// The longest pause: a peer that comes back is found within this time.
 const MAX_DELAY: Duration = Duration::from_millis(500);
-/// The pause after a peer has said that this pacemaker was removed from the group, or that its program is too old.
+/// The delay after a peer has reported that this pacemaker was removed from the group, or that its program is too old.
 /// Neither changes while this process runs.
 const REJECTED_DELAY: Duration = Duration::from_secs(60);
 /// How long to retry rapidly after a connection was lost, to find out whether the peer's process has ended.
@@ -46,7 +46,7 @@ pub(super) struct Dialer {
     pub(super) stop: CancellationToken,
     /// When an established connection was lost, until the reason is known.
     pub(super) lost_at: Option<Instant>,
-    /// True if the peer has just said that this pacemaker can no longer take part.
+    /// True if the peer has just rejected this pacemaker as a member of the group.
     pub(super) is_rejected: bool,
     /// True after logging that the clocks differ, until the next connection.
     pub(super) warned_of_clocks: bool,

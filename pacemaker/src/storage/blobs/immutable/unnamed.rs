@@ -30,8 +30,8 @@ struct UnnamedFile {
 }
 
 impl Store {
-    /// Stores a stream of up to `max_bytes` bytes, and returns its digest and length. Before the state names the file,
-    /// the caller must [keep](Store::pin) it.
+    /// Stores a stream of up to `max_bytes` bytes, and returns its digest and length. The caller must [pin](Store::pin)
+    /// the blob before the state references it.
     pub(crate) async fn receive_unnamed<E: Into<io::Error>>(
         &self,
         max_bytes: u64,
