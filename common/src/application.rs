@@ -98,7 +98,7 @@ pub struct PrepareSpec {
     pub env: BTreeMap<String, String>,
 }
 
-/// True for the name of a Debian package. `apt-get` would read other texts as options, files or removals.
+/// True for the name of a Debian package. `apt-get` would interpret other strings as options, files or removals.
 pub fn is_debian_package(name: &str) -> bool {
     (2..=128).contains(&name.len())
         && !name.starts_with(['-', '+', '.'])
@@ -439,7 +439,8 @@ pub enum StopSignal {
     Usr1,
     /// SIGUSR2.
     Usr2,
-    /// SIGWINCH, with which images stop Apache. Manifests cannot name it, because older programs do not know it.
+    /// SIGWINCH, the stop signal of Apache images. Manifests cannot specify it, because older programs do not support
+    /// it.
     Winch,
     /// SIGKILL: ends the process immediately.
     Kill,

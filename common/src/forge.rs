@@ -70,9 +70,9 @@ pub struct PullRequest {
 /// The progress of a commit's deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It is being deployed.
+    /// The commit is being deployed.
     Begun,
-    /// It has been deployed.
+    /// The commit has been deployed.
     Deployed,
     /// The deployment failed.
     Failed,

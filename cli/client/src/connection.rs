@@ -352,7 +352,7 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
     hint
 }
 
-/// An idempotency key, with which one invocation can repeat a change without making it twice.
+/// An idempotency key, which lets an invocation retry a change without applying it twice.
 pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }

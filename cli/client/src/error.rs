@@ -356,7 +356,7 @@ impl DerefMut for CommandError {
     }
 }
 
-/// True unless a URL leads to this machine, where `pm dev` could run.
+/// True unless a URL points to this machine, where `pm dev` could run.
 fn is_remote(url: &str) -> bool {
     let Ok(url) = reqwest::Url::parse(url) else {
         return false;

@@ -8,7 +8,7 @@ use package::PMIGNORE;
 
 use crate::error::CommandError;
 
-/// The words with which the first release refuses packages that we now accept.
+/// Substrings of the errors that the first release returns for packages that we now accept.
 const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
     "is a link that leads out of the package",
     "uncompressed bytes for each compressed one",

@@ -99,7 +99,7 @@ impl Store {
             }
         }
 
-        // The links of files that are already kept would lead to themselves.
+        // Drop symlinks to files that are already kept: once merged, they would point to themselves.
         for file in files_below(&copies)? {
             if fs::read_link(copies.join(&file)).is_ok_and(|target| target == self.root.join(&file)) {
                 fs::remove_file(copies.join(file))?;

@@ -122,7 +122,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
 
         std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        // Only if the machine supports IPv6.
+        // Test IPv6 only if the machine supports it.
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             std::net::TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
         }

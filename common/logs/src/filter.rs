@@ -1,4 +1,4 @@
-//! Selects lines: those that contain a text, and the newest ones.
+//! Filters log lines by substring, and selects the newest lines.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -195,7 +195,7 @@ impl Dialer {
         Ok(reply.ok_or(io::ErrorKind::ConnectionRefused)?)
     }
 
-    /// The tunnel that leads to a destination; none if it is reached directly.
+    /// The tunnel to a destination. `None` means that the destination is reached directly.
     fn find_tunnel(&self, to: Destination) -> io::Result<Option<TunnelAddress>> {
         let mesh = self.mesh().filter(|mesh| match (to.instance, to.inner_port) {
             (_, Some(_)) => true,

@@ -55,8 +55,8 @@ struct EarlierLines {
 }
 
 impl EarlierLines {
-    /// Appends what the `$` at the start of a text stands for: the value of `${NAME}`, or else itself. Returns the
-    /// number of bytes that this has consumed.
+    /// Expands the `$` at the start of `text`: appends the value of `${NAME}`, or else a literal `$`. Returns the
+    /// number of bytes consumed.
     fn append_reference(&mut self, text: &str, value: &mut String) -> Result<usize, ValueError> {
         let variable = referenced_name(text).and_then(|name| self.variables.get_key_value(name));
         let Some((name, replacement)) = variable else {
@@ -172,7 +172,7 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
     Ok(object.into_iter().filter_map(|(name, value)| Some((name, text_of(value)?))).collect())
 }
 
-/// The value at the start of a text, and the length up to the end of its line, which may hold a comment.
+/// Parses the value at the start of `text`. Also returns the length up to the end of its line, including any comment.
 fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize), ValueError> {
     let indent = text.len() - text.trim_start_matches([' ', '\t']).len();
     let inner = &text[indent..];
@@ -213,7 +213,7 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
     Ok((value, indent + consumed))
 }
 
-/// The text in the quotes at the start of a text, and its length including the quotes.
+/// Parses the quoted string at the start of `text`. Also returns its length, including the quotes.
 fn read_quoted(text: &str, quote: char, earlier: &mut EarlierLines) -> Result<(String, usize), ValueError> {
     let mut value = String::new();
     let mut characters = text.char_indices().skip(1);
@@ -243,7 +243,7 @@ fn read_quoted(text: &str, quote: char, earlier: &mut EarlierLines) -> Result<(S
     Err(ValueError::UnclosedQuote)
 }
 
-/// The name in `${NAME}` at the start of a text.
+/// The name in `${NAME}` at the start of `text`.
 fn referenced_name(text: &str) -> Option<&str> {
     let inner = text.strip_prefix("${")?;
     let end = inner.find(|character: char| !character.is_ascii_alphanumeric() && character != '_')?;

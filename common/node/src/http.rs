@@ -8,8 +8,8 @@ use reqwest::redirect::Policy;
 /// The longest request, unless a caller sets its own timeout. No request may hang forever.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A client that names itself, has a timeout, and follows no redirect. A redirect could take a token to another host,
-/// or lead to an internal service.
+/// A client that sets a user agent and a timeout, and follows no redirects. A redirect could leak a token to another
+/// host, or point to an internal service.
 pub fn builder() -> ClientBuilder {
     reqwest::Client::builder().user_agent("paasmaker").timeout(TIMEOUT).redirect(Policy::none())
 }

@@ -50,7 +50,7 @@ impl RuleKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, format!("rules {}", secret.reveal()).as_bytes()))
     }
 
-    /// The signature of a text.
+    /// The signature of a string.
     pub fn signature(&self, purpose: SignedFor<'_>, text: &str) -> String {
         URL_SAFE_NO_PAD.encode(hmac::sign(&self.0, &json(&(purpose, text))))
     }

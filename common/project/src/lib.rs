@@ -216,7 +216,7 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
     toml_value(file, keys)?.as_str().map(str::to_owned)
 }
 
-/// The texts of the array under these keys of a TOML file.
+/// The strings in the array at this key path of a TOML file.
 fn toml_list(file: &str, keys: &[&str]) -> Vec<String> {
     toml_value(file, keys)
         .iter()

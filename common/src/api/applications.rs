@@ -171,7 +171,7 @@ pub struct DeployRequest {
     /// Pacemakers of the first two releases refuse this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suggested_keep: Vec<KeptPath>,
-    /// Databases that the project's files name. The first deployment adds those that the application lacks.
+    /// Databases that the project's files reference. The first deployment adds any that the application lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suggested_services: Vec<SuggestedService>,
     /// If true, the build begins with an empty cache.

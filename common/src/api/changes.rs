@@ -22,7 +22,7 @@ pub struct ChangeFilter {
     pub application: Option<ApplicationId>,
     /// The largest number of changes to return.
     pub limit: Option<u64>,
-    /// Only changes before this one.
+    /// Return only changes before this generation.
     pub before: Option<Generation>,
 }
 

@@ -185,7 +185,7 @@ pub enum MemberPart {
     Voter,
     /// The member is catching up, or waits until it can make the number of voters odd.
     Learner,
-    /// It has joined the cluster, but is not in the group yet.
+    /// The pacemaker has joined the cluster, but is not in the Raft group yet.
     Joining,
 }
 

@@ -80,7 +80,7 @@ pub const RUN_LOG: Endpoint<RunId, RunLogQuery, (), Text> = Endpoint::get(
 pub struct RunFilter {
     /// `TYPE/NAME`, or the name alone if only one instance type has such a cron.
     pub cron: Option<String>,
-    /// Only runs older than this one.
+    /// Return only runs older than this run.
     pub before: Option<RunId>,
     /// The largest number of runs to return.
     pub limit: Option<u64>,

@@ -56,7 +56,7 @@ pub struct JobFilter {
     pub application: Option<ApplicationId>,
     /// The largest number of jobs to return.
     pub limit: Option<u64>,
-    /// Only jobs older than this one.
+    /// Return only jobs older than this job.
     pub before: Option<JobId>,
     /// `true`: include one-off commands, which are jobs of the kind `run`.
     pub runs: Option<bool>,

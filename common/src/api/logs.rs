@@ -54,10 +54,10 @@ pub struct LogSearch {
     pub until: Option<Timestamp>,
     /// Text that lines must contain, in any letter case.
     pub grep: Option<String>,
-    /// Only this instance type.
+    /// Return only lines from this instance type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
-    /// Only this instance.
+    /// Return only lines from this instance.
     pub instance: Option<InstanceId>,
     /// Only this many lines, the newest ones; at most 10,000.
     pub tail: Option<u32>,

@@ -66,7 +66,7 @@ pub struct InstanceMove {
     pub to: NodeId,
 }
 
-/// The consequences of losing a node. The texts are sentences.
+/// The consequences of losing a node. The strings are sentences.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeLoss {
     /// Everything that would stop until a person acts.

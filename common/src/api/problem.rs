@@ -37,8 +37,8 @@ impl Problem {
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)+) => {
-        /// The codes of problems that our own programs act on. Compare [`Problem::code`] with them: it stays a text,
-        /// because later versions add codes.
+        /// The problem codes that our own programs act on. Compare [`Problem::code`] with them: that field stays a
+        /// string, because later versions add codes.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ProblemCode {
             $($(#[$doc])* $name,)+

@@ -153,7 +153,7 @@ pub struct Weight {
     pub percent: u32,
 }
 
-/// The values with which a router sends a browser to the console.
+/// The parameters that a router passes when it redirects a browser to the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EntryRequest {

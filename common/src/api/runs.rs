@@ -115,7 +115,7 @@ pub struct HeartRun {
     /// The instance in which the command runs, unless it gets its own instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<InstanceId>,
-    /// The job, if it runs in the background.
+    /// The job, if the command runs in the background.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
     /// True if it runs `pm` itself with these arguments: in an empty sandbox that keeps its cache from one run to the

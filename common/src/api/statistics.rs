@@ -89,9 +89,9 @@ pub struct Series {
     pub workspace: WorkspaceStub,
     /// The instance type, if there is a series for each.
     pub instance_type: Option<InstanceTypeName>,
-    /// The version, if there is a series for each.
+    /// The version, if there is one series per version.
     pub version: Option<VersionNumber>,
-    /// The instance, if there is a series for each; omitted for requests that reached no instance.
+    /// The instance, if there is one series per instance; omitted for requests that reached no instance.
     pub instance: Option<InstanceId>,
     /// The instance's node, if the cluster still remembers it.
     pub node: Option<NodeId>,
@@ -186,7 +186,7 @@ pub struct Question {
     pub count: u64,
     /// The level of detail; without it, applications are left out.
     pub by: Option<SeriesGrouping>,
-    /// Only this application.
+    /// Return only the statistics of this application.
     pub application: Option<ApplicationId>,
     /// The current time by the pacemaker's clock.
     pub now: Timestamp,

@@ -10,7 +10,7 @@ use crate::plan::{PlanItem, PlanItemKind};
 /// The most bytes in the story of a job, which every pacemaker stores. That is about 120 lines.
 pub const STORY_MAX_BYTES: usize = 16 << 10;
 
-/// The bytes that are counted for each item in addition to its texts.
+/// The overhead in bytes that is counted for each item in addition to its strings.
 const ITEM_BYTES: usize = 32;
 
 /// The facts that a job began with. They never contain the value of a secret.

@@ -88,7 +88,7 @@ const FIELDS: [Field; 5] = [
 ];
 
 impl Field {
-    /// The number that a text represents, directly or as a name.
+    /// Parses a value that is given as a number or as a name.
     fn number(&self, text: &str) -> Option<u32> {
         (self.min..)
             .zip(self.names)
@@ -105,13 +105,13 @@ impl Field {
 /// Why an expression is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
-    /// It is longer than [`EXPRESSION_MAX_BYTES`].
+    /// The expression is longer than [`EXPRESSION_MAX_BYTES`].
     #[error("it has more than {EXPRESSION_MAX_BYTES} bytes")]
     TooLong,
     /// It begins with `@` and is not a nickname.
     #[error("this nickname is unknown")]
     UnknownNickname,
-    /// It has more or fewer than five fields.
+    /// The expression does not have exactly five fields.
     #[error("it has {found} fields instead of 5")]
     FieldCount {
         /// The number of fields.

@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 5;
 /// The decision about a commit. Texts list the names of checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It is deployed, once.
+    /// The commit should be deployed, but only once.
     Deploy,
     /// The commit waits for these checks. If the text is empty, it waits for its first check to appear.
     Wait(String),
@@ -23,7 +23,7 @@ pub enum Verdict {
     Failed(String),
     /// These checks have not ended in time.
     TimedOut(String),
-    /// It has no checks, and may bring along commits that have not passed their checks.
+    /// The commit has no checks, and may include earlier commits that have not passed their checks.
     Unchecked,
     /// The commit was deployed before, and the branch has returned to it.
     Earlier,

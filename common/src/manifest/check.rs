@@ -323,7 +323,7 @@ impl Checker<'_> {
     }
 }
 
-/// Names a character in a text that is not what it looks like.
+/// A hint that identifies a lookalike character in the node's string; empty if there is none.
 fn odd_character(node: &Node) -> String {
     node.text().and_then(mistake::odd_character).map(|hint| format!(" ({hint})")).unwrap_or_default()
 }

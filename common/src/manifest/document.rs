@@ -73,7 +73,7 @@ impl de::Error for Mismatch {
 
 /// A value or a key of the document.
 struct Reader<'a> {
-    /// None for a key.
+    /// The value's content. `None` means that this is a key.
     content: Option<&'a Content>,
     scalar: Option<Scalar>,
     position: Position,

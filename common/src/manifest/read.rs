@@ -352,7 +352,7 @@ fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<
     node.get(key).map(Node::items).unwrap_or_default().iter().map(|item| &**item)
 }
 
-/// Parses each entry of a list of texts.
+/// Parses each entry of a list of strings.
 fn parse_list<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
     let read = |item: &Node| parsed(item, "a valid entry of this list", &parse);
     node.one_or_more(key).map(read).collect()

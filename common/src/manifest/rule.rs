@@ -1,4 +1,4 @@
-//! Rules for single texts: names, hostnames, paths, durations, sizes.
+//! Validation rules for strings: names, hostnames, paths, durations, sizes.
 
 use crate::cron::{Schedule, ScheduleError, Zone};
 use crate::id::{ApplicationName, CronName, HostPattern, InstanceTypeName, PluginName, ServiceName};
@@ -9,7 +9,7 @@ use super::limits::{LABEL_MAX_BYTES, TEXT_MAX_BYTES, URI_MAX_BYTES};
 use super::quantity;
 use super::suggest::{nearest, nearest_zone};
 
-/// A rule for a text.
+/// A validation rule for a string.
 #[derive(Debug)]
 pub(super) struct Rule {
     /// What is allowed, to complete "expected …".

@@ -77,7 +77,7 @@ fn shape(shape: &Shape) -> Map<String, Value> {
     }
 }
 
-/// The schema of a text. It also accepts numbers and booleans if the rule allows a text that looks like them.
+/// The schema of a string. It also accepts numbers and booleans if the rule allows a string that looks like them.
 fn text(rule: &Rule, other_types: &[&str]) -> Map<String, Value> {
     let mut types = vec!["string"];
     if (rule.check)("1").is_ok() || (rule.check)("5.4").is_ok() {

@@ -35,7 +35,7 @@ pub enum SettingValue {
     Nothing,
     /// Text, a number, or a boolean.
     Text(String),
-    /// A list of texts.
+    /// A list of strings.
     List(Vec<String>),
     /// A mapping with arbitrary keys.
     Map(BTreeMap<String, Value>),

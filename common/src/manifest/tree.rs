@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    /// The scalar, if this is one.
+    /// Returns the node's scalar, or `None` if the node is not a scalar.
     pub fn scalar(&self) -> Option<&Scalar> {
         match &self.content {
             Content::Scalar(scalar) => Some(scalar),

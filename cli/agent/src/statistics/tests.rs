@@ -6,7 +6,7 @@ use common::statistics::{Latency, PeriodMetrics, Record, Subject, Window};
 
 use super::*;
 
-/// Not at the start of a minute.
+/// A start time that is not on a minute boundary.
 const START: u64 = 1_800_000_030;
 
 fn subject(instance: u64) -> Subject {

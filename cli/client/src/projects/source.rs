@@ -39,9 +39,9 @@ const ARCHIVE_FORMATS: [(&str, &[&str]); 8] = [
     (".tar.zst", &["tar", "--zstd", "-xf"]),
 ];
 
-/// The exit code with which `unzip` says that it has finished, but with warnings.
+/// The exit code of `unzip` when it finishes with warnings.
 const UNZIP_WARNING: i32 = 1;
-/// The exit code with which `unzip` says that the list of files, which ends an archive, is missing.
+/// The exit code of `unzip` when the central directory at the end of an archive is missing.
 const UNZIP_INCOMPLETE: i32 = 9;
 
 /// A repository on this machine.
@@ -299,8 +299,8 @@ fn unpack_archive(archive: &Path, ending: &str, unpack: &[&str]) -> CommandResul
     Ok(Source { directory, is_repository: false, fetched: Some(fetched) })
 }
 
-/// Variables with which git describes its repository to the programs that it starts. For another repository, they
-/// would be wrong.
+/// Environment variables that describe git's repository to its child processes. They would be wrong for another
+/// repository.
 const GIT_VARIABLES: [&str; 16] = [
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
     "GIT_COMMON_DIR",

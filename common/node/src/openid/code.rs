@@ -33,7 +33,7 @@ pub struct Login {
 pub struct StartedLogin {
     /// The URL to open in the browser.
     pub url: String,
-    /// The value with which the browser returns, which identifies this login.
+    /// The `state` parameter that the browser sends back, which identifies this login.
     pub state: String,
     /// Proves that the code is redeemed by the program that requested it.
     pub verifier: Secret,

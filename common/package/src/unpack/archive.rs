@@ -266,7 +266,7 @@ impl<Package: Read> Archive<Package> {
         self.stream.read_exact(&mut self.buffer[..padding])
     }
 
-    /// Checks that the end mark is followed only by zeros, with which tar fills the last record.
+    /// Checks that the end-of-archive marker is followed only by the zeros that pad tar's last record.
     fn expect_only_padding(&mut self) -> Result<(), UnpackError> {
         loop {
             let count = self.stream.read(&mut self.buffer)?;

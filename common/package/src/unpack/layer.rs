@@ -259,7 +259,7 @@ impl ImageTree {
     }
 }
 
-/// A path that leads to an open file.
+/// A path that resolves to an open file.
 fn name_of(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }

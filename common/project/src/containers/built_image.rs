@@ -153,7 +153,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
 
     let has_declared = !draft.disks.is_empty();
     let kept_paths: Vec<_> = kept_paths.iter().filter(|(path, _)| !is_stored_elsewhere(source, path, draft)).collect();
-    // A later version of the code may no longer lead to the same guess.
+    // A later version of the code may no longer produce the same guess.
     draft.disks.extend(existing.volumes.iter().cloned());
 
     let working_directory = docker::working_directory(source);

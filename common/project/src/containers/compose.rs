@@ -313,7 +313,7 @@ fn port(service: &Node) -> String {
     mapping.and_then(|mapping| mapping.split('/').next()?.rsplit(':').next()).unwrap_or(DEFAULT_PORT).to_owned()
 }
 
-/// A command for a shell. A text is used as it is, and the words of a list are quoted.
+/// A shell command. A string is used verbatim, and the items of a list are quoted.
 fn command(node: &Node) -> String {
     if let Some(text) = node.text() {
         return text.to_owned();

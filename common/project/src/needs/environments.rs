@@ -11,7 +11,7 @@ use crate::needs::code::{File, literals};
 use crate::pattern::pattern;
 use crate::plan::draft::{Command, Draft};
 
-/// The file, if it has nothing for production that must be respected.
+/// Finds the configuration file, unless it has production settings that must be preserved.
 pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File> {
     if !survey.packages.has("knex|sequelize") || draft.is_image() {
         return None;

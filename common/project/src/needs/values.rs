@@ -247,7 +247,7 @@ fn for_tokens(name: &str) -> Option<&'static str> {
     }
 }
 
-/// A value with which an application starts although it cannot send mail.
+/// A placeholder value that lets an application start although it cannot send mail.
 fn without_mail(name: &str) -> Option<&'static str> {
     match capture(pattern!(r"^(?:DJANGO_)?(?:DEFAULT_FROM_)?(?:E?MAIL|SMTP)((?:_[A-Z]+)*)$"), name)? {
         "_HOST" | "_SERVER" => Some("localhost"),

@@ -216,7 +216,7 @@ fn add_reads(survey: &Survey<'_>, file: &File, variables: &mut Variables) {
             .filter(|default_argument| !default_argument.trim_matches([',', ' ', '\n']).is_empty())
             .or(fallback);
 
-        // These forms raise an error, and so does using `None` as a text or a number.
+        // These forms raise an error, and so does using `None` as a string or a number.
         let raises = pattern!(r"^(environ\[|env(\.(str|int|bool|list|url|db|db_url|float))?\(|config\()$")
             .is_match(form)
             || rest.starts_with(".split(")

@@ -30,7 +30,7 @@ type Locate<'a> = &'a dyn Fn(usize) -> String;
 /// A JSON file, for finding the lines of its keys.
 struct JsonFile<'a> {
     name: &'a str,
-    /// The texts between the file's quotation marks, each with its line.
+    /// The strings between the file's quotation marks, each with its line number.
     words: BTreeSet<(&'a str, u32)>,
 }
 
@@ -185,7 +185,7 @@ impl Declaration {
         }
     }
 
-    /// The declarations at a path, in which `*` is any key. The empty path leads to this declaration.
+    /// The declarations at a path, in which `*` matches any key. The empty path selects this declaration.
     pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
         path.split_terminator('.').fold(vec![self], |parents, key| {
             let children = parents.into_iter().flat_map(|parent| &parent.children);
@@ -211,7 +211,7 @@ impl Declaration {
         self.read(path, Some)
     }
 
-    /// Uses all texts at a path, and returns each with its declaration.
+    /// Returns each string at a path with its declaration, and marks it as used.
     pub(crate) fn texts(&self, path: &str) -> impl Iterator<Item = (&Self, &str)> + use<'_> {
         self.all(path).into_iter().filter_map(|declaration| Some((declaration, declaration.text("")?)))
     }

@@ -145,7 +145,7 @@ fn differences(old: &str, new: &str) -> String {
     let old = Vec::from_iter(old.lines());
     let new = Vec::from_iter(new.lines());
 
-    // The number of lines that the rests of both texts have in common.
+    // The length of the longest common subsequence of lines, for each pair of suffixes of `old` and `new`.
     let mut shared = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for (row, old_line) in old.iter().enumerate().rev() {
         for (column, new_line) in new.iter().enumerate().rev() {

@@ -57,12 +57,12 @@ pub enum RestartPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Readiness {
-    /// It has run for `standalone_wait`.
+    /// The process has run for `standalone_wait`.
     #[default]
     Started,
     /// The container's health check has passed.
     Healthy,
-    /// It has exited with code 0.
+    /// The process has exited with code 0.
     Completed,
 }
 

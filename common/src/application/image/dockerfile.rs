@@ -141,7 +141,7 @@ fn after_operator(word: &str) -> Option<AfterOperator<'_>> {
     Some(AfterOperator { strips_tabs: after_dash.is_some(), rest: after_dash.unwrap_or(rest) })
 }
 
-/// The words of a text, with their quotes and backslashes.
+/// Splits a string into words, keeping their quotes and backslashes.
 pub fn words(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let (word, rest) = split_word(text);

@@ -1,4 +1,4 @@
-//! The keys with which an instance type follows its demand: `scale` and `sleep`.
+//! The keys that scale an instance type with demand: `scale` and `sleep`.
 
 use super::super::limits::QUANTITY_MAX;
 use super::super::quantity;

@@ -7,7 +7,7 @@ use super::super::tree::Position;
 use super::{Line, Mistake};
 use crate::text::is_alphanumeric_or;
 
-/// Characters that cannot begin a text without quotation marks.
+/// Characters that cannot start an unquoted string.
 const SPECIAL_CHARACTERS: [char; 14] = ['%', '@', '`', '*', '&', '!', '|', '>', '[', ']', '{', '}', ',', '#'];
 
 /// A value and its key, as far as they are on the same line.
@@ -79,7 +79,7 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
     Some(Reason::Quotes(reason, text))
 }
 
-/// The fault in a text that begins with a quotation mark.
+/// The syntax error in a string that starts with a quotation mark.
 fn in_quotes(text: &str, mark: char) -> Option<Reason<'_>> {
     let (inner, after) = text.strip_prefix(mark)?.split_once(mark)?;
     match after.trim() {
@@ -146,7 +146,7 @@ pub(super) fn find_unclosed(text: &str) -> Option<OpenMark> {
     Nesting::of(text.chars()).open.pop()
 }
 
-/// The quotation marks and brackets that are still open at the end of a text.
+/// The quotation marks and brackets that are still open at the end of a string.
 #[derive(Default)]
 struct Nesting {
     open: Vec<OpenMark>,

@@ -81,8 +81,8 @@ pub(super) fn add_templates(application: &Node, spec: &mut VersionSpec) -> Read<
     Ok(())
 }
 
-/// The command that writes a template. The shell only joins the texts and the values, so nothing in them is run. Only
-/// its owner can read the file, because it may have secrets.
+/// The command that renders a template to a file. The shell only concatenates literals and values, so nothing in them
+/// is executed. Only the file's owner can read it, because it may contain secrets.
 fn write_template(path: &str, template: &str) -> String {
     let path = match path.strip_prefix("/tmp/") {
         Some(relative) => format!("\"${{TMPDIR:-/tmp}}\"/{}", quoted(relative)),

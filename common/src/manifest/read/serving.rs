@@ -46,7 +46,7 @@ pub(super) fn file_server(node: &Node, owner: &InstanceTypeSpec) -> Read<Instanc
             directories: directories.collect::<Read<_>>()?,
         }),
         sandbox: SandboxSpec { has_apt: owner.sandbox.has_apt, ..SandboxSpec::default() },
-        // Only its startup commands could disturb another version.
+        // Only the file server's startup commands could interfere with another version.
         exclusive: owner.exclusive && (!owner.leased || !owner.startup.is_empty()),
         leased: owner.leased && !owner.startup.is_empty(),
         scale: None,

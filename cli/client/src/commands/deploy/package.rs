@@ -200,7 +200,7 @@ fn local_data_notices(contents: &Contents, directory: &Path, spec: &VersionSpec)
         .collect()
 }
 
-/// Refuses a package with which an image could not start.
+/// Rejects a package if it lacks a path that an image mounts.
 fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> CommandResult {
     let Some(path) = mounted.iter().find(|path| !contents.has(path)) else {
         return Ok(());

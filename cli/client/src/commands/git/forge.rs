@@ -174,7 +174,7 @@ impl<'a> ForgeApi<'a> {
             StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
             status => {
                 let pause = pause_of(status, response.headers());
-                // Only the message may reveal a secondary rate limit of GitHub.
+                // GitHub may report a secondary rate limit only in the response body.
                 let body = match read(response).await {
                     Err(ForgeError::Unreadable) => String::new(),
                     body => body?.to_string(),

@@ -139,8 +139,8 @@ impl Secrets {
     }
 }
 
-/// Removes the line ending of a single line. A text with several lines stays whole: OpenSSH refuses a key without its
-/// last line break.
+/// Removes the line ending of a single line. A multi-line string is unchanged, because OpenSSH rejects a key without
+/// its trailing newline.
 fn without_line_ending(text: &str) -> &str {
     let line = text.strip_suffix('\n').unwrap_or(text);
     if line.contains('\n') {

@@ -130,7 +130,7 @@ fn public_ports(node: &NodeFacts) -> Vec<u16> {
     node.router_ports().into_iter().chain(ssh).collect()
 }
 
-/// The configuration with which nginx forwards the cluster's hostnames to the router.
+/// The nginx configuration that proxies the cluster's hostnames to the router.
 fn nginx(hostname: &str, port: u16) -> String {
     format!(
         "server {{

@@ -123,7 +123,7 @@ async fn read(location: &str) -> CommandResult<Vec<u8>> {
     }
 
     let download_failed = |error: reqwest::Error| failed(location, &host::error_chain(&error.without_url()));
-    // A redirect must not lead to an unencrypted server, because the program will run as root.
+    // A redirect must not downgrade to plain HTTP, because the program will run as root.
     let mut response = node::http::following_redirects()
         .https_only(is_https)
         .timeout(DOWNLOAD_TIMEOUT)

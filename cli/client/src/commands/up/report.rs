@@ -98,7 +98,7 @@ pub(super) async fn print(
 
     let mut advice = advice(first, &nodes, &hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
-    // The backups only lead to advice, so the report is printed even if they cannot be listed.
+    // The backups are only needed for advice, so the report is printed even if they cannot be listed.
     let is_on_one_machine = connection
         .get(&cluster_backups::LIST, (), ACTION)
         .await

@@ -47,7 +47,7 @@ impl Restore {
         Ok(Self { open_backup, backup })
     }
 
-    /// Changes to the backup with which an interrupted run began, if the bucket has a newer backup by now.
+    /// Switches to the backup that an interrupted run was restoring, if the bucket has a newer backup by now.
     pub(super) async fn resume(&mut self, servers: &[Server<'_>]) -> CommandResult {
         let begun_with = servers.iter().find_map(|server| server.facts.node.as_ref()?.restoring);
         if self.backup.bucket.is_some() && begun_with.is_some_and(|at| at != self.backup.created_at) {

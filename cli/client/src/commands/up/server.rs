@@ -66,7 +66,7 @@ pub(super) struct Uploader {
 /// Runs scripts on a machine, through `ssh` or directly.
 struct Shell<'a> {
     uploader: &'a Uploader,
-    /// None for this machine.
+    /// The SSH destination. `None` means that scripts run locally.
     destination: Option<String>,
     /// The prefix that makes a command run as root; empty if the user is root.
     sudo: &'static str,

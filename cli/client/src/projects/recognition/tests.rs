@@ -8,7 +8,7 @@ use common::manifest;
 
 use super::{RecognitionOptions, recognise};
 
-/// A folder of `tests/platforms`, and texts that must appear in the messages or the manifest.
+/// A directory in `tests/platforms`, and strings that must appear in the messages or the manifest.
 const EXPECTED: [(&str, &[&str]); 40] = [
     ("app-json-every-key", &["`SECRET` has no value", "`db` is a PostgreSQL", "add-on `scheduler`"]),
     ("app-json-trailing-comma", &["app.json is not valid JSON", "exec node index.js"]),

@@ -1,5 +1,5 @@
-//! Credentials with which git reads a repository. They are in variables and private files, where other users cannot
-//! see them.
+//! Credentials that git uses to read a repository. They are passed in environment variables and private files, where
+//! other users cannot see them.
 
 use std::ffi::OsString;
 use std::io;

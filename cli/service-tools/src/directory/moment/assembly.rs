@@ -37,7 +37,7 @@ impl Assembly {
     pub(super) fn write(&self, block: Block, bytes: &[u8]) -> io::Result<()> {
         let file = self.open(block.file)?;
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        // Not every file system has holes.
+        // Not every file system supports punching holes.
         if bytes.iter().all(|byte| *byte == 0) && fallocate(&file, hole, block.offset, bytes.len() as u64).is_ok() {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use common::secret::Secret;
 use common::time::Timestamp;
 use pacemaker::{Authority, BackupError, ClusterBackup, ClusterFolder, OpenedBackup};
 
-/// The name of the first file in a backup, with which its bytes begin.
+/// The leading bytes of a backup, which are the name of its first file.
 const FIRST_NAME: &[u8] = b"cluster.json\0";
 
 /// A backup that was read and opened.

@@ -200,7 +200,7 @@ impl<'a> Translation<'a> {
         Ok(())
     }
 
-    /// A text with the values of its variables, for a key that the cluster does not fill.
+    /// Interpolates the variables in `template`, for a key that the cluster does not interpolate.
     pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, DetectionError> {
         let filled = self.scope.fill_visible(template);
         if let Some(name) = names(template).iter().find(|name| self.scope.is_hidden(name)) {

@@ -180,7 +180,7 @@ impl Translation<'_> {
     }
 }
 
-/// Splits a text as Compose does, which differs from a shell. Also returns the operator at which it stopped.
+/// Splits a string as Compose does, which differs from a shell. Also returns the operator at which it stopped.
 fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
     let mut words = Vec::new();
     let mut word = None::<String>;

@@ -291,7 +291,7 @@ impl Server<'_> {
         format!("${{{{services.{}.{key}}}}}", self.service.name)
     }
 
-    /// Takes the variables that lead to this server from `values`, and returns the variables that change.
+    /// Removes the variables that reference this server from `values`, and returns the variables that change.
     fn replace_in<'a>(&self, values: &mut BTreeMap<&'a str, String>) -> BTreeMap<&'a str, String> {
         let mut replaced: BTreeMap<&str, String> =
             values.iter().filter_map(|(name, value)| Some((*name, self.replace_url(value)?))).collect();
@@ -311,7 +311,8 @@ impl Server<'_> {
             && BTreeSet::from([host, user, password, database]).len() == 4
             && [user, password, database].iter().all(|name| name.split('_').next() == host.split('_').next())
         {
-            // The server's name and its usual port lead to a managed server too.
+            // A managed server is also reachable by the service's name and default port, so the host can stay
+            // unchanged.
             values.remove(host);
             replaced.extend([user, password, database].into_iter().zip(CREDENTIAL_KEYS.map(|key| self.reference(key))));
         }

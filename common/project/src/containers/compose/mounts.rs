@@ -20,7 +20,7 @@ const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 /// Devices that every sandbox has.
 const SANDBOX_DEVICES: [&str; 5] = ["/dev/null", "/dev/random", "/dev/shm", "/dev/urandom", "/dev/zero"];
 
-/// Directories of the machine's system, with which a container would watch or control it.
+/// System directories that a container would mount to monitor or control the host.
 const SYSTEM_DIRECTORIES: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules"];
 
 /// The mounts of a service, by their paths in the image.

@@ -79,7 +79,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// Adds the paths that lead to other services, and names the ports that are not published here.
+    /// Adds the routes to other services, and a notice for each port that is not published here.
     fn add_site(&self, service: &Service, site: Option<&Site>, process: &mut Process, draft: &mut Draft) {
         let routes: Vec<_> = self
             .sites

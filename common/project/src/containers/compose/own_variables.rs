@@ -11,7 +11,7 @@ use crate::{Source, plan::draft::Draft};
 /// The values of variables, by their names.
 pub(super) type Values = std::collections::BTreeMap<String, String>;
 
-/// Marks a text that needs a secret or an unset variable.
+/// Marks a string that depends on a secret or an unset variable.
 pub(super) const UNKNOWN: char = '\0';
 /// Words in values that each installation must replace.
 const PLACEHOLDERS: &str = "127 change changeme example localhost replace xxx your yourdomain";

@@ -221,7 +221,7 @@ fn ignored_amounts(replicas: Option<&str>, memory: Option<&str>) -> Vec<&'static
     reasons
 }
 
-/// A mapping of the texts that exist.
+/// Builds a mapping from the entries whose value is not `None`.
 fn mapping<const N: usize>(texts: [(&str, Option<String>); N]) -> Map<String, Value> {
     texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?)))).collect()
 }

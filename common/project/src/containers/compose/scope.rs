@@ -18,7 +18,7 @@ pub(super) const ENV_FILE: &str = ".env";
 /// The variable that names the compose files.
 pub(super) const FILE_LIST: &str = "COMPOSE_FILE";
 
-/// The size at which a value stops growing by its references. A manifest refuses such a text.
+/// The size at which interpolation stops expanding a value. Such a long string is invalid in a manifest.
 pub(super) const VALUE_MAX_BYTES: usize = 64 << 10;
 
 /// The deepest nesting of defaults; real files have three levels.
@@ -93,7 +93,8 @@ impl Scope {
         interpolate(template, &|name| self.value(name))
     }
 
-    /// Replaces the references in a text that becomes part of the manifest, or decides it, and records their names.
+    /// Interpolates a string that appears in the manifest or affects it, and records the names that the string
+    /// references.
     pub(super) fn fill_visible(&self, template: &str) -> Interpolated {
         self.visible.borrow_mut().extend(names(template));
         self.fill(template)

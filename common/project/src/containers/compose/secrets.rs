@@ -92,7 +92,8 @@ pub(super) fn leave_out_empty(service: &mut Service, scope: &Scope) {
     }
 }
 
-/// Writes the variables of a catalog and the generated secrets that the `used` names lead to.
+/// Adds the catalog variables in `used` to the draft, with the generated secrets that are referenced directly or
+/// indirectly.
 pub(super) fn add_to_manifest(used: &BTreeSet<String>, scope: &Scope, draft: &mut Draft) {
     let shared = scope.shared.iter().filter(|(name, _)| used.contains(*name));
     draft.env.extend(shared.map(|(name, value)| (name.clone(), value.clone())));

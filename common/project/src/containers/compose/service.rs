@@ -16,7 +16,7 @@ pub(super) const COMPLETED: &str = "service_completed_successfully";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Site {
     pub(super) service: String,
-    /// None to ask its image.
+    /// `None` means the port that the image exposes.
     pub(super) port: Option<u16>,
     /// None if the site has a hostname of its own.
     pub(super) parent: Option<SiteParent>,

@@ -1,4 +1,4 @@
-//! The conventions with which catalogs extend compose files: generated secrets, public addresses and files.
+//! Catalogs' extensions to compose files: generated secrets, public addresses and files.
 
 mod coolify;
 mod dokploy;

@@ -11,7 +11,7 @@ pub(crate) const DEVELOPMENT: &str =
     "ci debug demo dev devel develop development e2e insecure mock reload test testing tests";
 /// Words that mark a file or a stage as meant for production.
 pub(crate) const PRODUCTION: &str = "prod production";
-/// Words in the paths of helper images, samples, templates and texts about Dockerfiles.
+/// Words in the paths of helper images, samples, templates and documentation about Dockerfiles.
 pub(crate) const UNRELATED: &str =
     "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
 
@@ -91,7 +91,7 @@ fn copied_paths(source: &Source<'_>, file: &str) -> Vec<String> {
         .collect()
 }
 
-/// True if the path of a file in the project begins with a text.
+/// True if the path of any file in the project starts with `prefix`.
 fn has_prefix(source: &Source<'_>, prefix: &str) -> bool {
     let next = source.paths.range(prefix.to_owned()..).next();
     next.is_some_and(|path| path.starts_with(prefix))

@@ -58,8 +58,8 @@ impl Layout {
         self.current = self.resolve(path);
     }
 
-    /// Replaces the image's paths in a text with those used here. Only whole paths are replaced: `/src` is not part of
-    /// `lib/src`.
+    /// Replaces the image's paths in `text` with the sandbox's paths. Only whole paths are replaced: `/src` does not
+    /// match in `lib/src`.
     pub(super) fn rewrite_paths(&self, text: &str) -> String {
         if self.image_root == self.sandbox_root || self.image_root.len() < 2 {
             return text.to_owned();

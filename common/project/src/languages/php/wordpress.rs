@@ -1,4 +1,4 @@
-//! WordPress as it is downloaded: a database, and the settings that lead to it.
+//! Stock WordPress: a database and its connection settings.
 
 use common::manifest::service::MYSQL;
 

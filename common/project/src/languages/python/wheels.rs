@@ -41,7 +41,7 @@ struct DependencyLimit {
     /// The package's first release that does not fail.
     fixed_in: [u32; 2],
     dependency: &'static str,
-    /// The dependency's first release with which the package fails.
+    /// The first release of the dependency that breaks the package.
     below: &'static str,
 }
 

@@ -27,7 +27,7 @@ pub(super) fn complete(survey: &Survey<'_>, product: &Product, env: &mut BTreeMa
     }
 }
 
-/// True if these templates lead to a host, but not with this part of the credentials.
+/// True if these templates reference the hostname, but neither the URL nor this `part` of the credentials.
 fn lacks_credential(env: &BTreeMap<String, String>, part: &str) -> bool {
     let has = |part: &str| env.values().any(|template| template.contains(part));
     has("{hostname}") && !has("{url}") && !has(part)

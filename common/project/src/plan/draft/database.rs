@@ -1,4 +1,4 @@
-//! Databases that a project's files name, which become services of the cluster.
+//! Databases that a project's files reference, which become services of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ impl Database {
         }
     }
 
-    /// Takes over the variables of a container that lead to this database by its name.
+    /// Adopts a container's variables that reference this database by its hostname.
     pub(crate) fn adopt(&mut self, variables: &[(String, Option<String>)]) {
         for (variable, value) in variables {
             let value = value.as_deref().unwrap_or_default();
@@ -98,7 +98,7 @@ impl Database {
 
             if let Some((scheme, rest)) = value.split_once("://") {
                 let host = rest.rsplit('@').next().and_then(|rest| rest.split([':', '/', '?']).next());
-                // A variable for tests must not lead to the live tables, which tests drop.
+                // A variable for tests must not point to the live database, because tests drop tables.
                 if self.is_host(host) && !variable.contains("TEST") {
                     let keeps_options = self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$');
                     let options = match rest.split_once('?') {

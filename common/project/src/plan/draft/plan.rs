@@ -87,7 +87,7 @@ impl Process {
         let name = &self.name;
         match &self.program {
             Program::Shell(text) => {
-                // The steps with which we recreate the surroundings of another platform.
+                // Matches the commands that we prepend to emulate another platform's environment.
                 let preamble = pattern!(r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?");
                 let text =
                     text.strip_prefix(OWN_PROGRAMS).map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));

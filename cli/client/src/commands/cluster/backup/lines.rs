@@ -1,4 +1,4 @@
-//! The few lines with which a cluster is restored from its bucket. They have the form of a `.env` file.
+//! The settings needed to restore a cluster from its bucket, in `.env` format.
 
 use std::collections::BTreeMap;
 

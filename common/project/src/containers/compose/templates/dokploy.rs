@@ -98,7 +98,7 @@ fn add_env_file(service: &mut Service, env: &[(String, String)], scope: &Scope) 
     }
 }
 
-/// Turns the texts of a template into templates for the cluster.
+/// Converts the strings of a Dokploy template into templates for the cluster.
 struct Resolver<'a> {
     variables: BTreeMap<String, String>,
     resolved: BTreeMap<String, String>,
