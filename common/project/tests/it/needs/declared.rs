@@ -133,7 +133,7 @@ fn render_gives_commands_variables_databases_and_the_disk() {
             "STORE: \"{url}\"",
             "QUEUE: \"{url}\"",
             "`services.numInstances` is not carried over",
-            "`docs` has other code",
+            "`docs` is built from another",
             "!is not read",
         ],
     );
