@@ -36,7 +36,7 @@ fn write_crate(directory: &Path) -> Result<()> {
 
 fn parts(directory: &Path, choice: &str) -> Command {
     let mut command = Command::new("python3");
-    command.args(["-B", PARTS, "target/nextest/default", choice, "--", "--test-threads=1"]);
+    command.args(["-B", PARTS, "target/nextest/default", choice, "--", "--test-threads=1", "--no-fail-fast"]);
     command.current_dir(directory).env("CARGO_TARGET_DIR", directory.join("target"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("NEXTEST")) {
         command.env_remove(name);
