@@ -301,10 +301,18 @@ def pm(*arguments: str | Path, stdin: str = "") -> str:
     return run(os.environ["PM"], *arguments, "--yes", stdin=stdin).stderr.decode()
 
 
+def time_of_storage(package: Path) -> float:
+    """A package that the cluster has just deleted counts as the oldest."""
+    try:
+        return package.stat().st_mtime
+    except FileNotFoundError:
+        return 0
+
+
 def newest_image() -> Image:
     """Reads the image that the cluster stored last."""
     packages = Path(os.environ["DATA"], "pacemaker/packages").glob("??/*")
-    for package in sorted(packages, key=os.path.getmtime, reverse=True):
+    for package in sorted(packages, key=time_of_storage, reverse=True):
         archive = entries(package.read_bytes())
         files = {posixpath.basename(path): content for path, _, content in archive if path.startswith("/.pm-images/")}
         if files:
