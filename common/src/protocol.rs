@@ -36,7 +36,7 @@ impl ProtocolVersion {
         *self == Self::FIRST
     }
 
-    /// Parses the header [`RELEASE`](crate::api::RELEASE), which the first release does not send.
+    /// Parses [`PROTOCOL_HEADER`](crate::api::PROTOCOL_HEADER), which the first release does not send.
     pub fn from_header(value: Option<&str>) -> Self {
         value.and_then(|text| text.parse().ok()).map_or(Self::FIRST, Self)
     }
