@@ -410,12 +410,12 @@ fn only_the_listed_files_choose_code_by_the_system() {
         [
             "cli/client/src/system.rs",
             "cli/src/main.rs",
+            "common/client/src/lib.rs",
+            "common/client/src/transport/http.rs",
+            "common/client/src/transport.rs",
             "common/host/src/lib.rs",
             "common/node/src/lib.rs",
             "common/package/src/lib.rs",
-            "pacemaker/client/src/lib.rs",
-            "pacemaker/client/src/transport/http.rs",
-            "pacemaker/client/src/transport.rs",
         ]
     );
 }
