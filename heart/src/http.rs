@@ -19,7 +19,6 @@ use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
 use common::api::runs::{HEART_RUN, HeartRun};
-use common::api::ssh_keys::SESSION_VERB;
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::frames::{FrameKind, Frames};
 use futures_util::future::ready;
@@ -31,6 +30,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::instances::execute::Executor;
 use crate::instances::one_off;
 use crate::instances::sync::WakeRequest;
+use crate::process::kind::is_ssh_session;
 
 /// The state of the route for one-off commands.
 #[derive(Debug)]
@@ -98,8 +98,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
         );
     };
 
-    let is_session = begin.is_delegated && begin.command.iter().any(|word| word == SESSION_VERB);
-    let permits = if is_session { &runs.sessions } else { &runs.permits };
+    let permits = if is_ssh_session(&begin) { &runs.sessions } else { &runs.permits };
     let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
         return problem(
             StatusCode::TOO_MANY_REQUESTS,

@@ -1,7 +1,8 @@
-//! One run of a program: its environment, its shim, and its end.
+//! One run of a program: its kind, its environment, its shim, and its end.
 
 pub(crate) mod ending;
 pub(crate) mod environment;
+pub mod kind;
 pub(crate) mod last_output;
 pub(crate) mod runs;
 pub(crate) mod script;

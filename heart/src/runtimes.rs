@@ -40,7 +40,6 @@ use crate::sandbox::COMMANDS;
 pub use installed::search_again;
 pub(crate) use installed::{record_missing_sandboxes, wait_for_versions};
 pub use language::{Installed, Language, Version};
-pub(crate) use managed::SERVER_PREFIX;
 pub use managed::is_managed_server;
 
 /// The runtimes that manifests can name.

@@ -22,10 +22,10 @@ mod virtual_environments;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use common::application::{Limits, Program, RuntimeSpec, ShellScript};
+use common::application::{Program, RuntimeSpec, ShellScript};
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::fetched_language::FETCH_COMMAND;
-use common::id::{ApplicationId, InstanceId, JobId};
+use common::id::JobId;
 use common::instance::{Failure, FailureCode};
 use common::job::waiting_for_builds;
 use host::remove_if_present;
@@ -34,26 +34,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::cache::Cache;
 use crate::failure::{disk_failure, failure, failure_of};
-use crate::instances::execute::container::ContainedProcess;
-use crate::instances::execute::kept_paths::KeepSetup;
+use crate::instances::execute::sandbox::PreparedSandbox;
 use crate::instances::execute::{Executor, Shared};
 use crate::instances::local::Event;
-use crate::instances::sandbox_planner::SandboxInputs;
 use crate::instances::shared_directories;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::removal::discard;
 use crate::process::environment::{self, ProcessPaths};
+use crate::process::kind::{AssignedProcess, ProcessKind, detached_command, is_attended};
 use crate::process::script::{EXECUTE, Scripts, check_and_lists};
-use crate::process::shim::{LogLimits, Secrets};
+use crate::process::shim::Secrets;
 use crate::runtimes::{self, NodeRuntime};
-use crate::sandbox::{DataDirectories, KeptMounts, MemoryRank, Priority};
 use output::Forwarder;
-
-/// The instance ID of runs without an instance; real IDs start at 1.
-pub(crate) const NO_INSTANCE: InstanceId = InstanceId(0);
-
-/// How much output may wait on disk for a slow pacemaker. Older output is dropped, and a line says so.
-const LOG_LIMITS: LogLimits = LogLimits { segment_bytes: 8 << 20, segments: 4 };
 
 /// True if the build has ended.
 pub(crate) const fn is_final(state: &BuildState) -> bool {
@@ -88,15 +80,13 @@ impl Shared {
         assigned: &AssignedBuild,
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
-        match &assigned.run {
-            Some(run) if run.command.is_none() => {
-                self.attended.follow(assigned.job, cancelled).await?;
-                return Ok(assigned.source.clone());
-            }
-            // One-off and release commands need no permit, because they are not compilers.
-            Some(_) => return self.run_release_commands(assigned, cancelled).await,
-            None if assigned.is_release_command => return self.run_release_commands(assigned, cancelled).await,
-            None => {}
+        if is_attended(assigned) {
+            self.attended.follow(assigned.job, cancelled).await?;
+            return Ok(assigned.source.clone());
+        }
+        // One-off and release commands need no permit, because they are not compilers.
+        if ProcessKind::of_build(assigned) != ProcessKind::Build {
+            return self.run_release_commands(assigned, cancelled).await;
         }
 
         let job = assigned.job;
@@ -205,61 +195,6 @@ impl Shared {
         .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
 
-    /// The cache for a build; none for commands that make no package.
-    fn cache_of(&self, assigned: &AssignedBuild, user: Option<u32>) -> Result<Option<Cache>, Failure> {
-        if assigned.is_release_command || assigned.run.is_some() {
-            return Ok(None);
-        }
-        self.cache(assigned.subject.application_id, user).map(Some)
-    }
-
-    /// The application's cache on this node, which can be deleted at any time.
-    pub(crate) fn cache(&self, application: ApplicationId, user: Option<u32>) -> Result<Cache, Failure> {
-        let cache = Cache(self.directories.cache(application));
-        cache.create(user).map_err(disk_failure("create the build cache"))?;
-        Ok(cache)
-    }
-
-    fn limits_of(&self, assigned: &AssignedBuild) -> Limits {
-        match &assigned.run {
-            Some(run) => self.planner.limits(run.limits),
-            None => Limits {
-                pids: self.planner.limits(Limits::default()).pids,
-                // A compiler needs more memory than the program that it compiles.
-                ..Limits::default()
-            },
-        }
-    }
-
-    /// Prepares the kept paths of release commands or a one-off command, if there are any.
-    async fn kept_mounts(
-        &self,
-        assigned: &AssignedBuild,
-        directory: &WorkDirectory,
-        cancelled: &CancellationToken,
-    ) -> Result<Option<KeptMounts>, Failure> {
-        let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image);
-        if image.is_some() {
-            return Ok(None);
-        }
-        let Some(keep) = &assigned.keep else {
-            return Ok(None);
-        };
-
-        let keep_setup = KeepSetup {
-            heart: self,
-            keep,
-            subject: &assigned.subject,
-            home: self.planner.home(assigned.home.as_deref()),
-            directory,
-            instance: NO_INSTANCE,
-            log_limits: LOG_LIMITS,
-            run: format!("build.{}", assigned.job),
-            cancelled,
-        };
-        keep_setup.prepare().await.map(Some)
-    }
-
     /// Runs the commands of a build or a one-off command. Returns the length of the job's log.
     async fn run_commands(
         &self,
@@ -273,13 +208,13 @@ impl Shared {
         )
         .await?;
 
-        let (mut scripts, cache) = self.scripts_of(assigned, directory)?;
-        let kept_mounts = self.kept_mounts(assigned, directory, cancelled).await?;
+        let process = AssignedProcess::of_build(assigned, directory);
+        let (mut scripts, cache) = self.scripts_of(assigned, &process)?;
+        let kept_mounts = self.prepare_kept_paths(&process, cancelled).await?;
         if let Some(sandbox) = &mut scripts.sandbox {
             sandbox.kept = kept_mounts;
         }
 
-        let process = contained_process(assigned, directory);
         let image = self.containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment).await?;
         scripts.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
         let mut image_command = None;
@@ -287,7 +222,7 @@ impl Shared {
             scripts.directory = image.directory;
             image_command = Some(image.arguments);
         }
-        let (commands, arguments) = with_run(assigned, image_command)?;
+        let (commands, arguments) = with_run(assigned, process.kind, image_command)?;
         let scripts = Scripts { scripts: &commands, arguments, ..scripts };
 
         let outcome = self.run_with_job_log(assigned, directory, &scripts, cancelled).await;
@@ -307,11 +242,12 @@ impl Shared {
     fn scripts_of(
         &self,
         assigned: &AssignedBuild,
-        directory: &WorkDirectory,
+        process: &AssignedProcess<'_>,
     ) -> Result<(Scripts<'static>, Option<Cache>), Failure> {
+        let directory = process.directory;
         let home = self.planner.home(assigned.home.as_deref());
         let paths = ProcessPaths::of(home, directory);
-        let mut environment = environment::for_build(assigned, &self.node_tags, &paths);
+        let mut environment = environment::for_build(assigned, process.instance_type, &self.node_tags, &paths);
         environment.retain(|name, _| !name.starts_with(common::application::image::REGISTRY_PREFIX));
         if let Some(runtime) = &assigned.runtime {
             NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
@@ -319,63 +255,29 @@ impl Shared {
             runtimes::add_python_alias(&mut environment, directory, home.is_some())?;
         }
 
-        let user = self.owner(home, &assigned.subject)?;
-        let shared = &assigned.shared_directories;
-        let data = DataDirectories {
-            directory: self.directories.data(assigned.subject.application_id),
-            names: &assigned.directories,
-        };
-        data.create(user).map_err(disk_failure("create the application's directories"))?;
-        if home.is_none() {
-            data.use_host_paths(&mut environment);
-            shared_directories::use_host_paths(shared, &mut environment);
-        }
-
-        let cache = self.cache_of(assigned, user)?;
-        if let Some(cache) = &cache {
-            cache.set_variables(&mut environment, home.is_some());
-        }
-
-        let other_mounts = shared_directories::mounts(shared)
-            .chain(cache.iter().map(Cache::mounts))
-            .chain(self.toolchain_mounts(assigned.runtime.as_ref()));
-        let sandbox = home.map(|home| {
-            self.planner.plan(SandboxInputs {
-                application: assigned.subject.application_id,
-                home,
-                directory,
-                run: format!("build.{}", assigned.job),
-                limits: self.limits_of(assigned),
-                priority: Priority::Background,
-                rank: rank_of(assigned),
-                filters_calls: assigned.filters_calls,
-                mounts: data.mounts().chain(other_mounts).collect(),
-            })
-        });
+        let PreparedSandbox { sandbox, cache } = self.prepare_sandbox(process, &mut environment)?;
+        let mut working_directory = paths.home;
+        working_directory.extend(process.subdirectory);
 
         let secrets = Secrets::extract_from(&mut environment, &assigned.secrets);
         let scripts = Scripts {
             scripts: &[],
             arguments: Vec::new(),
-            instance: NO_INSTANCE,
+            instance: process.instance,
             run_directory: directory.run(),
-            directory: assigned
-                .run
-                .iter()
-                .flat_map(|run| &run.directory)
-                .fold(paths.home, |home, below| home.join(below)),
+            directory: working_directory,
             environment,
             secrets,
             log_directory: directory.log(),
-            log_limits: LOG_LIMITS,
+            log_limits: process.log_limits,
             limit: assigned.timeout,
-            code: match (&assigned.run, assigned.is_release_command) {
-                (Some(_), _) => FailureCode::Exited,
-                (None, true) => FailureCode::ReleaseFailed,
-                (None, false) => FailureCode::PrepareFailed,
+            code: match process.kind {
+                ProcessKind::Build => FailureCode::PrepareFailed,
+                ProcessKind::ReleaseCommand => FailureCode::ReleaseFailed,
+                _ => FailureCode::Exited,
             },
             lease: None,
-            sandbox: sandbox.transpose()?,
+            sandbox,
         };
         Ok((scripts, cache))
     }
@@ -422,40 +324,21 @@ impl Shared {
     }
 }
 
-const fn rank_of(assigned: &AssignedBuild) -> MemoryRank {
-    if assigned.is_release_command || assigned.run.is_some() { MemoryRank::Application } else { MemoryRank::Build }
-}
-
-/// Describes a build or a command for the setup of its image and its network.
-fn contained_process<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> ContainedProcess<'a> {
-    ContainedProcess {
-        runtime: assigned.runtime.as_ref(),
-        network: assigned.network.as_ref(),
-        subject: &assigned.subject,
-        env: &assigned.env,
-        directories: &assigned.directories,
-        keep: assigned.keep.as_ref(),
-        instance_type: assigned.run.as_ref().map(|run| &run.instance_type),
-        instance: NO_INSTANCE,
-        directory,
-        port: None,
-    }
-}
-
 /// The scripts of a build, then a user's one-off command. The command's arguments are passed to the last script
 /// unchanged, so that no shell interprets them. Release commands without a line run the program of their type, or
 /// `image_command`.
 fn with_run(
     assigned: &AssignedBuild,
+    kind: ProcessKind,
     image_command: Option<Vec<String>>,
 ) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
     let mut scripts = assigned.scripts.clone();
     // The scripts of a one-off command are startup commands, which run as they do for an instance.
-    if assigned.run.is_none() {
+    if kind != ProcessKind::OneOff {
         for script in scripts.iter_mut().filter(|script| !script.commands.is_empty()) {
             let text = script.commands.join("\n");
             script.commands.clear();
-            if !assigned.is_release_command {
+            if kind == ProcessKind::Build {
                 script.commands.push(super::cache::COMMAND.to_owned());
                 if text.starts_with(FETCH_COMMAND) {
                     script.commands.push(runtimes::fetch_command());
@@ -465,12 +348,12 @@ fn with_run(
         }
     }
 
-    let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());
-    let words = if let Some(command) = command {
+    let words = if let Some(command) = detached_command(assigned) {
         serde_json::from_str(command.reveal()).map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
     } else {
         // A last release script without commands stands for the program.
-        let runs_program = assigned.is_release_command && scripts.pop_if(|script| script.commands.is_empty()).is_some();
+        let runs_program =
+            kind == ProcessKind::ReleaseCommand && scripts.pop_if(|script| script.commands.is_empty()).is_some();
         if !runs_program {
             return Ok((scripts, Vec::new()));
         }

@@ -42,7 +42,7 @@ pub(crate) struct Cache(pub(crate) PathBuf);
 
 impl Cache {
     /// Creates the cache if it does not exist.
-    pub(super) fn create(&self, user: Option<u32>) -> io::Result<()> {
+    pub(crate) fn create(&self, user: Option<u32>) -> io::Result<()> {
         fs::create_dir_all(&self.0)?;
         let owner = fs::metadata(&self.0)?.uid();
         match user {

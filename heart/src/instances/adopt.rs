@@ -24,6 +24,7 @@ use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::processes::{ProcessIdentity, sleep};
 use crate::machine::removal::discard;
 use crate::process::ending::End;
+use crate::process::kind::NO_INSTANCE;
 use crate::process::runs;
 use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification};
 
@@ -270,7 +271,7 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
 fn remove_builds(directories: &Directories) -> Result<(), Error> {
     for path in list(&directories.builds())? {
         let run = WorkDirectory::at(path.clone()).run();
-        if !end_run(&run, crate::builds::build::NO_INSTANCE) {
+        if !end_run(&run, NO_INSTANCE) {
             continue;
         }
         if let Err(error) = discard(&path) {

@@ -27,8 +27,8 @@ use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::disk_usage::{disk_fill, entries};
 use crate::machine::processes::children;
+use crate::process::kind::SERVER_PREFIX;
 use crate::process::shim::{self, ProcessRecord, StoredSpecification};
-use crate::runtimes::SERVER_PREFIX;
 
 /// The time between two cleanups while the pressure does not rise.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);

@@ -5,13 +5,14 @@
 //! replaced. Each kind of task has a limit on how many work at once.
 
 mod beside;
-pub(crate) mod container;
+mod container;
 mod housekeeping;
-pub(crate) mod kept_paths;
+mod kept_paths;
 mod launch;
 mod lay_out;
 pub(crate) mod own_network;
 mod remove;
+pub(crate) mod sandbox;
 mod supervise;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::clock::Moment;
 use crate::machine::ports::Ports;
+use crate::process::kind::ProcessKind;
 use crate::process::shim::{EXIT_TIMEOUT, ProcessRecord};
 
 pub use backoff::{BACKOFF_FIRST, BACKOFF_LIMIT, STABLE_AFTER, delay_before_restart};
@@ -206,8 +207,8 @@ pub enum Work {
 /// A build on this node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalBuild {
-    /// True for release commands.
-    pub is_release_command: bool,
+    /// Whether the job runs a build, release commands or a one-off command.
+    pub kind: ProcessKind,
     /// The state of the build.
     pub state: BuildState,
     /// The tools that it has chosen so far.

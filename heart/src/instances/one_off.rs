@@ -28,6 +28,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::execute::{Executor, Launch, OneOff};
 use crate::machine::disk_reserve;
+use crate::process::kind::ProcessKind;
 use crate::process::shim::log::{Masker, Masks};
 use crate::process::shim::{Ending, ExitRecord, ProcessRecord, Streams};
 use crate::process::{environment, runs};
@@ -119,18 +120,18 @@ async fn run_command(
     sender: &mpsc::Sender<Bytes>,
     cancelled: &CancellationToken,
 ) -> Result<RunEnd, Failure> {
+    let kind = ProcessKind::of_request(&run);
     let mut assigned = run.assigned;
     let terminal = run.terminal;
     let beside = run.beside;
-    let is_delegated = run.is_delegated;
 
     let _toolchains = executor.hold_toolchains(Some(&assigned.runtime), cancelled).await?;
-    if is_delegated {
+    if kind.is_task() {
         executor.make_empty_directory(&assigned).await?;
     } else if beside.is_none() {
         executor.make_directory(&assigned, cancelled).await?;
     }
-    let _freezer = if is_delegated {
+    let _freezer = if kind.is_task() {
         super::freeze::serve(executor, &mut assigned).map_err(not_started("create its socket"))?
     } else {
         None
@@ -149,7 +150,7 @@ async fn run_command(
         .await
         .map_err(not_started("prepare the masking of secrets"))?;
 
-    let one_off = OneOff { command: run.command, streams: theirs, is_delegated };
+    let one_off = OneOff { command: run.command, streams: theirs, kind };
     let process = match beside {
         Some(id) => executor.start_in_instance(id, &assigned, one_off).await?,
         None => executor.start(standalone_launch(assigned, one_off, cancelled)).await?,

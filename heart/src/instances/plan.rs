@@ -14,6 +14,7 @@ use common::time::Span;
 use super::local::{Condition, FENCE_GRACE, Fence, KILL_MARGIN, Local, LocalInstance, Work};
 use crate::builds::build::is_final;
 use crate::machine::clock::Moment;
+use crate::process::kind::ProcessKind;
 
 /// An action that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,7 +156,7 @@ fn plan_builds<'a>(assignment: &'a Assignment, local: &'a Local) -> impl Iterato
                 return true;
             };
             // A deployment's job first has a build and later release commands, perhaps on the same node.
-            let is_next_stage = actual.is_release_command != build.is_release_command;
+            let is_next_stage = actual.kind != ProcessKind::of_build(build);
             is_next_stage && is_final(&actual.state)
         })
         .map(|build| HeartAction::Build(build.job));

@@ -273,6 +273,13 @@ impl SandboxPlanner {
         }
     }
 
+    /// A planner with these default limits that plans sandboxes on any machine.
+    #[cfg(test)]
+    pub(crate) fn without_probe(config: &Config, limits: Limits) -> Self {
+        let settings = config::SandboxSettings { limits, ..config.sandboxes.clone() };
+        Self { settings, files: assignment::Files::Copied, ..Self::idle(config) }
+    }
+
     /// Creates the heart's control groups, and notes the limits that they cannot enforce.
     fn prepare_groups(&mut self) {
         let groups = match Groups::prepare(self.directories.root()) {

@@ -8,6 +8,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::time::Span;
 
 use super::local::{Condition, Local, LocalInstance, StopReason, Work};
+use crate::process::kind::ProcessKind;
 
 /// The state that the main loop publishes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -44,7 +45,7 @@ impl Snapshot {
                 .iter()
                 .map(|(job, build)| BuildReport {
                     job: *job,
-                    is_release_command: build.is_release_command,
+                    is_release_command: build.kind == ProcessKind::ReleaseCommand,
                     state: build.state.clone(),
                     tools: build.tools.clone(),
                 })

@@ -26,6 +26,7 @@ use crate::cluster::contact::{Contact, FenceRule};
 use crate::crash_point::CrashPoint;
 use crate::machine::clock::{Clock, Moment};
 use crate::machine::ports;
+use crate::process::kind::ProcessKind;
 use crate::process::runs;
 use crate::process::shim::ProcessRecord;
 
@@ -374,7 +375,7 @@ impl MainLoop {
             return;
         };
 
-        self.local.begin_build(job, assigned.is_release_command);
+        self.local.begin_build(job, ProcessKind::of_build(assigned));
         let cancelled = self.executor.shutdown.child_token();
         self.builds.insert(job, cancelled.clone());
         self.executor.build(assigned.clone(), cancelled);

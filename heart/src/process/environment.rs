@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use common::assignment::{AssignedBuild, AssignedInstance, ServiceCredentials, Subject};
+use common::id::InstanceTypeName;
 use serde_json::Value;
 
 use super::shim::{METADATA_VARIABLE, Secrets};
@@ -104,13 +105,14 @@ fn has_own_port(assigned: &AssignedInstance) -> bool {
 /// The environment of a build's commands.
 pub(crate) fn for_build(
     assigned: &AssignedBuild,
+    instance_type: Option<&InstanceTypeName>,
     node_tags: &BTreeMap<String, Value>,
     paths: &ProcessPaths,
 ) -> BTreeMap<String, String> {
     let mut environment = base(&assigned.env, paths);
     add_platform_vars(&mut environment, &assigned.subject, &assigned.services, node_tags);
-    if let Some(run) = &assigned.run {
-        environment.insert("PM_INSTANCE_TYPE".to_owned(), run.instance_type.to_string());
+    if let Some(instance_type) = instance_type {
+        environment.insert("PM_INSTANCE_TYPE".to_owned(), instance_type.to_string());
     }
     environment
 }
@@ -267,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_build_sees_neither_port_nor_instance() {
-        let environment = for_build(&samples::build(3), &BTreeMap::new(), &directory());
+        let environment = for_build(&samples::build(3), None, &BTreeMap::new(), &directory());
 
         assert!(environment.contains_key("PM_METADATA"));
         assert!(environment.contains_key("PM_SERVICES"));

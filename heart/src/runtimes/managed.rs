@@ -7,13 +7,11 @@ use common::instance::{Failure, FailureCode};
 use super::server::{LOCAL, ServerKind};
 use super::{Runtime, Start, Versions};
 use crate::failure::failure;
+use crate::process::kind::SERVER_PREFIX;
 use crate::process::shim::{Specification, StoredSpecification};
 
 /// The verb of `pm` that runs a server.
 const VERB: &str = "server";
-
-/// The beginning of the names of these runtimes.
-pub(crate) const SERVER_PREFIX: &str = "paasmaker.server.";
 
 /// True if the run in this directory is a managed server. Blocks.
 pub fn is_managed_server(run_directory: &Path) -> bool {

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::application::{HealthSpec, Limits, Program, RuntimeSpec, ShellScript, StopSpec};
-use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
+use common::assignment::{AssignedBuild, AssignedInstance, AssignedRun, Assignment, PackageReference, Subject};
 use common::digest::Digest;
 use common::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId, PluginName, VersionId,
     VersionNumber, WorkspaceStub,
 };
 use common::instance::InstanceGoal;
+use common::secret::Secret;
 use common::time::Span;
 use pacemaker_client::Client;
 use tokio::sync::mpsc;
@@ -126,6 +127,16 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
     }
 }
 
+/// A detached one-off command.
+pub(crate) fn detached_run() -> AssignedRun {
+    AssignedRun {
+        instance_type: InstanceTypeName::parse("web").unwrap(),
+        command: Some(Secret::new(r#"["true"]"#.to_owned())),
+        directory: None,
+        limits: Limits::default(),
+    }
+}
+
 /// A reference to a package with this content.
 pub(crate) fn package(content: &str) -> PackageReference {
     PackageReference { digest: Digest::of(content.as_bytes()), size: content.len() as u64 }
@@ -167,6 +178,14 @@ pub(crate) fn process(pid: u32) -> ProcessRecord {
 
 /// An executor without a pacemaker and a shim program, with its data in `data_dir`.
 pub(crate) fn executor(data_dir: &Path) -> (Executor, mpsc::Receiver<Event>) {
+    executor_with_planner(data_dir, SandboxPlanner::idle)
+}
+
+/// Like [`executor`], but with another planner of sandboxes.
+pub(crate) fn executor_with_planner(
+    data_dir: &Path,
+    planner: fn(&Config) -> SandboxPlanner,
+) -> (Executor, mpsc::Receiver<Event>) {
     let client = Client::new(&["http://127.0.0.1:1".to_owned()], "token").unwrap();
     let packages = Packages::new(
         Directories::new(data_dir.to_owned()),
@@ -179,7 +198,7 @@ pub(crate) fn executor(data_dir: &Path) -> (Executor, mpsc::Receiver<Event>) {
     let absent = PathBuf::from("/absent");
     let config = Config::new(NodeId(1), data_dir.to_owned(), absent, client);
     let runs = Runs::new(config.shim_program.clone(), Crash(None));
-    let planner = Arc::new(SandboxPlanner::idle(&config));
+    let planner = Arc::new(planner(&config));
     let shutdown = CancellationToken::new();
     Executor::new(&config, packages, runs, planner, Metrics::new(), shutdown)
 }

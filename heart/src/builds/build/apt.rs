@@ -13,12 +13,13 @@ use common::instance::Failure;
 use host::{remove_if_present, set_owner};
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, Shared, blocking, contained_process};
+use super::{Scripts, Shared, blocking};
 use crate::instances::execute::own_network::OwnPorts;
 use crate::instances::network::{NAME_SERVERS, mount_text, read_node_file};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::needs_sandbox;
 use crate::process::environment::for_own_script;
+use crate::process::kind::AssignedProcess;
 use crate::process::shim::Secrets;
 use crate::sandbox::{APT_LAYER, Files, ImageRoot, UserRange};
 
@@ -46,7 +47,8 @@ impl Shared {
             return Ok(());
         }
 
-        let (mut scripts, _) = self.scripts_of(assigned, directory)?;
+        let process = AssignedProcess::of_build(assigned, directory);
+        let (mut scripts, _) = self.scripts_of(assigned, &process)?;
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
         let work = directory.root().join("apt");
         let user = sandbox.user;
@@ -60,7 +62,7 @@ impl Shared {
         sandbox.files = Files::Own(relative.join("root"));
         sandbox.users = Some(UserRange::of(assigned.subject.application_id, user));
         // The scripts of any Debian package run here.
-        self.add_network(sandbox, &contained_process(assigned, directory), &OwnPorts::default()).await?;
+        self.add_network(sandbox, &process, &OwnPorts::default()).await?;
         sandbox.image = Some(ImageRoot {
             hostname: "localhost".to_owned(),
             directory: "/".into(),

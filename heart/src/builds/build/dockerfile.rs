@@ -28,12 +28,13 @@ use rustix::fs::OFlags;
 use tokio_util::sync::CancellationToken;
 
 use self::buildkit::Engine;
-use super::{Shared, aborted, blocking, contained_process};
+use super::{Shared, aborted, blocking};
 use crate::failure::failure;
 use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
 use crate::packages::image::needs_sandbox;
+use crate::process::kind::AssignedProcess;
 use crate::sandbox::{Mount, UserRange};
 
 /// The directory in which `setup.sh` expects the files of a recipe.
@@ -159,7 +160,8 @@ impl DockerfileBuild<'_> {
         let directory = self.directory;
         let script =
             [ShellScript { commands: vec![include_str!("dockerfile/setup.sh").to_owned(), recipe.script.to_owned()] }];
-        let (mut scripts, _) = heart.scripts_of(assigned, directory)?;
+        let process = AssignedProcess::of_build(assigned, directory);
+        let (mut scripts, _) = heart.scripts_of(assigned, &process)?;
         recipe.notices.extend(notice);
         (scripts.environment, scripts.secrets) = self.environment(&recipe);
         scripts.arguments = [self.context, self.file, self.target].map(str::to_owned).into();
@@ -168,7 +170,7 @@ impl DockerfileBuild<'_> {
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
         sandbox.users =
             Some(UserRange { may_mount: true, ..UserRange::of(assigned.subject.application_id, sandbox.user) });
-        heart.add_network(sandbox, &contained_process(assigned, directory), &OwnPorts::default()).await?;
+        heart.add_network(sandbox, &process, &OwnPorts::default()).await?;
         let recipe_directory = directory.root().join("dockerfile");
         sandbox.mounts.push(Mount::read(&recipe_directory, SANDBOX_PATH));
         sandbox.mounts.extend(recipe.programs);

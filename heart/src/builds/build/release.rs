@@ -16,6 +16,7 @@ use super::{Shared, remove};
 use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::machine::directories::WorkDirectory;
+use crate::process::kind::ProcessKind;
 
 /// How long to keep these records; pacemakers have long received the result by then.
 const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -103,22 +104,24 @@ impl Shared {
 
 /// Fails if release commands have written a database that is not kept.
 async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, started: SystemTime) -> Result<(), Failure> {
-    let subject = assigned.is_release_command.then(|| assigned.subject.clone());
+    if ProcessKind::of_build(assigned) != ProcessKind::ReleaseCommand {
+        return Ok(());
+    }
+
+    let subject = assigned.subject.clone();
     let is_watched = assigned.env.get(PLAN).is_some_and(|plan| is_observed(plan));
-    keep::blocking(move || {
-        Ok(subject.map_or(Ok(()), |subject| {
-            if is_watched {
-                keep::check_no_new_database(&directory, started, &subject)?;
-            }
-            keep::check_no_lost_database(&directory, started, &subject)
-        }))
-    })
-    .await?
+    let check = move || {
+        if is_watched {
+            keep::check_no_new_database(&directory, started, &subject)?;
+        }
+        keep::check_no_lost_database(&directory, started, &subject)
+    };
+    keep::blocking(move || Ok(check())).await?
 }
 
 fn interrupted_failure(assigned: &AssignedBuild) -> Failure {
     let was_stopped = "the agent or its machine stopped while";
-    if assigned.run.is_some() {
+    if ProcessKind::of_build(assigned) == ProcessKind::OneOff {
         let text = format!("{was_stopped} the command ran, and it is not repeated automatically");
         return failure(FailureCode::Exited, text);
     }

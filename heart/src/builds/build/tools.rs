@@ -18,7 +18,8 @@ use crate::instances::local::Event;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
 use crate::packages::fetch::Lease;
-use crate::runtimes::{self, SERVER_PREFIX};
+use crate::process::kind::SERVER_PREFIX;
+use crate::runtimes;
 use crate::toolchains::{LIST_TIMEOUT, OriginScript};
 
 /// The number of series that a message names, the newest first.

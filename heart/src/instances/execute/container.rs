@@ -7,12 +7,10 @@ use std::{fs, io};
 
 use common::application::image::container::fill_values;
 use common::application::image::{ImageConfig, ImageSpec, RestartPolicy, VOLUMES, Volume};
-use common::application::keep::{AssignedKeep, Inheritance};
+use common::application::keep::Inheritance;
 use common::application::{RuntimeSpec, StopSignal};
-use common::assignment::{Subject, service_of_directory};
-use common::id::{InstanceId, InstanceTypeName};
+use common::assignment::service_of_directory;
 use common::instance::{Failure, FailureCode};
-use common::peers::AssignedNetwork;
 use package::{ImageTree, Limits};
 
 use super::Shared;
@@ -22,33 +20,14 @@ use crate::instances::keep;
 use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::recover::FileWriter;
 use crate::instances::network::{HOSTS_FILE, NAME_SERVERS, mount_text, read_node_file};
-use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes};
+use crate::process::kind::AssignedProcess;
 use crate::process::runs;
 use crate::process::shim::ProcessRecord;
 use crate::sandbox::{FileMount, ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
 const NODE_VARIABLES: [&str; 5] = ["HOME", "LANG", "TMPDIR", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
-
-/// An instance or a command that may have an image or its own network.
-#[derive(Debug)]
-pub(crate) struct ContainedProcess<'a> {
-    pub(crate) runtime: Option<&'a RuntimeSpec>,
-    pub(crate) network: Option<&'a AssignedNetwork>,
-    pub(crate) subject: &'a Subject,
-    /// The variables that the application sets.
-    pub(crate) env: &'a BTreeMap<String, String>,
-    /// The directories of its services.
-    pub(crate) directories: &'a [String],
-    pub(crate) keep: Option<&'a AssignedKeep>,
-    /// The type of the instance; none for release commands.
-    pub(crate) instance_type: Option<&'a InstanceTypeName>,
-    pub(crate) instance: InstanceId,
-    pub(crate) directory: &'a WorkDirectory,
-    /// The port that is allocated to the process.
-    pub(crate) port: Option<u16>,
-}
 
 /// The arguments, working directory and stop signal of an image.
 #[derive(Debug)]
@@ -62,7 +41,7 @@ impl Shared {
     /// Changes the sandbox and the environment of a process. Returns how to start its image, if it has one.
     pub(crate) async fn containerize(
         &self,
-        process: &ContainedProcess<'_>,
+        process: &AssignedProcess<'_>,
         sandbox: Option<&mut Sandbox>,
         environment: &mut BTreeMap<String, String>,
     ) -> Result<Option<ImageLaunch>, Failure> {
@@ -97,7 +76,7 @@ impl Shared {
     }
 
     /// Finds the instances that may have written to the path of a new volume, and waits for those that stop for it.
-    async fn new_volume(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Result<volumes::NewVolume, Failure> {
+    async fn new_volume(&self, process: &AssignedProcess<'_>, volume: &Volume) -> Result<volumes::NewVolume, Failure> {
         let carry_over = process.keep.filter(|keep| keep.carried_volumes.contains(&volume.path));
         let stopping = carry_over.map_or_else(Vec::new, |keep| keep.writers.clone());
         let directories = self.directories.clone();
@@ -132,7 +111,7 @@ impl Shared {
     }
 
     /// The directory with the kept paths of the previous release, and the path in it that a volume inherits.
-    fn inherited_files(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<volumes::InheritedFiles> {
+    fn inherited_files(&self, process: &AssignedProcess<'_>, volume: &Volume) -> Option<volumes::InheritedFiles> {
         let Inheritance { directory, paths } = process.keep?.inheritance.as_ref()?;
         let path = paths.iter().find(|path| volume.is_named_after(path))?;
         let data = self.directories.data(process.subject.application_id);
@@ -141,7 +120,7 @@ impl Shared {
 
     async fn add_volumes(
         &self,
-        process: &ContainedProcess<'_>,
+        process: &AssignedProcess<'_>,
         image: &ImageSpec,
         sandbox: &mut Sandbox,
     ) -> Result<(), Failure> {
@@ -203,15 +182,9 @@ impl Shared {
     }
 }
 
-impl ContainedProcess<'_> {
-    fn hostname(&self) -> String {
-        self.network.and_then(|network| network.names.first()).map_or("localhost", String::as_str).to_owned()
-    }
-}
-
 /// Makes the image the root of a sandbox. Returns the home directory of its user.
 fn set_root(
-    process: &ContainedProcess<'_>,
+    process: &AssignedProcess<'_>,
     image: &ImageSpec,
     config: &ImageConfig,
     sandbox: &mut Sandbox,
@@ -249,7 +222,7 @@ fn set_root(
 
 /// Writes the files under `contents`. Returns their mounts, and the mounts of the source's files that no volume may
 /// cover.
-fn file_mounts(process: &ContainedProcess<'_>, image: &ImageSpec, user: Option<u32>) -> io::Result<Vec<FileMount>> {
+fn file_mounts(process: &AssignedProcess<'_>, image: &ImageSpec, user: Option<u32>) -> io::Result<Vec<FileMount>> {
     let container = &image.container;
     let mut mounts: Vec<FileMount> = image
         .files
@@ -276,7 +249,7 @@ fn file_mounts(process: &ContainedProcess<'_>, image: &ImageSpec, user: Option<u
 
 /// Replaces the node's defaults with the image's. The variables of the application and of the platform win.
 fn set_variables(
-    process: &ContainedProcess<'_>,
+    process: &AssignedProcess<'_>,
     config: &ImageConfig,
     home: String,
     environment: &mut BTreeMap<String, String>,

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use common::application::keep::{AssignedKeep, EARLIER_FILES, KeptPath};
-use common::application::{Limits, ShellScript, keep};
-use common::assignment::{Subject, service_of_directory};
-use common::id::InstanceId;
+use common::application::{Limits, RuntimeSpec, ShellScript, keep};
+use common::assignment::service_of_directory;
 use common::instance::{Failure, FailureCode};
 use common::manifest::service::DIRECTORIES;
 use common::time::Span;
@@ -20,36 +19,60 @@ use crate::instances::keep::{blocking, store_failure};
 use crate::instances::sandbox_planner::SandboxInputs;
 use crate::machine::directories::WorkDirectory;
 use crate::process::environment::{ProcessPaths, for_own_script};
+use crate::process::kind::{AssignedProcess, ProcessKind};
 use crate::process::runs;
 use crate::process::script::{EXECUTE, Scripts};
-use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
+use crate::process::shim::{ProcessRecord, Secrets};
 use crate::sandbox::{DataDirectories, KeptMounts, MemoryRank, PM, Priority, Sandbox, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
 const STEP_LIMIT: Span = Span::seconds(3600);
 
+impl Shared {
+    /// Prepares the kept paths of a process, and returns their mounts. An image has volumes instead.
+    pub(crate) async fn prepare_kept_paths(
+        &self,
+        process: &AssignedProcess<'_>,
+        cancelled: &CancellationToken,
+    ) -> Result<Option<KeptMounts>, Failure> {
+        let Some(keep) = process.keep else {
+            return Ok(None);
+        };
+        if process.runtime.and_then(RuntimeSpec::image).is_some() {
+            return Ok(None);
+        }
+
+        match process.kind {
+            ProcessKind::Instance | ProcessKind::Build | ProcessKind::ReleaseCommand | ProcessKind::OneOff => {
+                let setup = KeepSetup { heart: self, process, keep, home: self.planner.home(process.home), cancelled };
+                setup.prepare().await.map(Some)
+            }
+            // `pm` itself uses only the directory that stores the paths.
+            ProcessKind::Task | ProcessKind::ServiceClient { .. } => {
+                let instances = self.directories.instances();
+                let store = self.directories.data(process.subject.application_id).join(&keep.directory);
+                blocking(move || save_replaced_of_all(&instances, &store)).await?;
+                Ok(None)
+            }
+        }
+    }
+}
+
 /// A process with kept paths that is about to start.
 #[derive(Debug)]
-pub(crate) struct KeepSetup<'a> {
-    pub(crate) heart: &'a Shared,
-    pub(crate) keep: &'a AssignedKeep,
-    pub(crate) subject: &'a Subject,
+struct KeepSetup<'a> {
+    heart: &'a Shared,
+    process: &'a AssignedProcess<'a>,
+    keep: &'a AssignedKeep,
     /// The path at which the process sees its package; none without a sandbox.
-    pub(crate) home: Option<&'a str>,
-    /// The directory of its instance or build.
-    pub(crate) directory: &'a WorkDirectory,
-    /// The instance that the process belongs to; 0 for a build.
-    pub(crate) instance: InstanceId,
-    pub(crate) log_limits: LogLimits,
-    /// A name that no other run of this heart has.
-    pub(crate) run: String,
-    pub(crate) cancelled: &'a CancellationToken,
+    home: Option<&'a str>,
+    cancelled: &'a CancellationToken,
 }
 
 impl KeepSetup<'_> {
     /// Prepares the paths, and returns the mounts for the sandbox. The directory that stores the paths must exist.
-    pub(crate) async fn prepare(&self) -> Result<KeptMounts, Failure> {
-        let lock = self.heart.keep_locks.of(self.subject.application_id);
+    async fn prepare(&self) -> Result<KeptMounts, Failure> {
+        let lock = self.heart.keep_locks.of(self.process.subject.application_id);
         let _guard = self.unless_cancelled(lock.lock()).await?;
 
         let store = self.data().join(&self.keep.directory);
@@ -59,9 +82,9 @@ impl KeepSetup<'_> {
         self.carry_over().await?;
 
         let mode = if self.home.is_some() { "mount" } else { "link" };
-        self.run_step(mode, self.directory, &self.keep.paths).await?;
+        self.run_step(mode, self.process.directory, &self.keep.paths).await?;
 
-        let directory = self.directory.clone();
+        let directory = self.process.directory.clone();
         let paths = self.keep.paths.clone();
         blocking(move || KeepRecord::record_placed(&directory, store, paths)).await
     }
@@ -97,15 +120,16 @@ impl KeepSetup<'_> {
         let recovery = self.stage_earlier_files().await?;
         if recovery.is_some() {
             if carried.is_empty() {
-                self.run_step("first", self.directory, &[]).await?;
+                self.run_step("first", self.process.directory, &[]).await?;
             }
-            self.run_step("recover", self.directory, &self.keep.paths).await?;
+            self.run_step("recover", self.process.directory, &self.keep.paths).await?;
         } else if carried.is_empty() {
             return Ok(());
         }
 
-        self.run_step("store", self.directory, &[]).await?;
-        tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
+        self.run_step("store", self.process.directory, &[]).await?;
+        let application = self.process.subject.application_id;
+        tracing::info!(%application, "carried written files over to the kept paths");
         blocking(move || {
             recovery.iter().try_for_each(Recovery::finish)?;
             carried.into_iter().try_for_each(|(writer, paths)| KeepRecord::record_carried(&writer, paths))
@@ -117,9 +141,9 @@ impl KeepSetup<'_> {
     async fn stage_earlier_files(&self) -> Result<Option<Recovery>, Failure> {
         let directories = self.heart.directories.clone();
         let keep = self.keep.clone();
-        let application = self.subject.application_id;
+        let application = self.process.subject.application_id;
         let store = self.data().join(&keep.directory);
-        let user = self.heart.owner(self.home, self.subject)?;
+        let user = self.heart.owner(self.home, self.process.subject)?;
 
         blocking(move || {
             let writers = FileWriter::list(&directories, application, &keep.writers)?;
@@ -147,7 +171,7 @@ impl KeepSetup<'_> {
     async fn run_step(&self, step: &str, files: &WorkDirectory, paths: &[KeptPath]) -> Result<(), Failure> {
         let planner = &self.heart.planner;
         let name = &self.keep.directory;
-        let user = self.heart.owner(self.home, self.subject)?;
+        let user = self.heart.owner(self.home, self.process.subject)?;
         let names = planner
             .make_writable(files, user)
             .and_then(|()| self.directory_names())
@@ -156,10 +180,10 @@ impl KeepSetup<'_> {
         let data = DataDirectories { directory: self.data(), names: &names };
         let sandbox = self.home.map(|home| {
             planner.plan(SandboxInputs {
-                application: self.subject.application_id,
+                application: self.process.subject.application_id,
                 home,
                 directory: files,
-                run: format!("{}.keep", self.run),
+                run: format!("{}.keep", self.process.run_name),
                 limits: Limits::default(),
                 priority: Priority::Serving,
                 rank: MemoryRank::Application,
@@ -177,13 +201,13 @@ impl KeepSetup<'_> {
         let scripts = Scripts {
             scripts: &[ShellScript::single(EXECUTE)],
             arguments: command.into_iter().chain(to_arguments(paths)).collect(),
-            instance: self.instance,
-            run_directory: self.directory.keep_run(),
+            instance: self.process.instance,
+            run_directory: self.process.directory.keep_run(),
             directory: ProcessPaths::of(self.home, files).home,
-            environment: for_own_script(self.subject, "/usr/bin:/bin"),
+            environment: for_own_script(self.process.subject, "/usr/bin:/bin"),
             secrets: Secrets::default(),
-            log_directory: self.directory.log(),
-            log_limits: self.log_limits,
+            log_directory: self.process.directory.log(),
+            log_limits: self.process.log_limits,
             limit: STEP_LIMIT,
             code: FailureCode::Disk,
             lease: None,
@@ -213,7 +237,7 @@ impl KeepSetup<'_> {
     }
 
     fn data(&self) -> PathBuf {
-        self.heart.directories.data(self.subject.application_id)
+        self.heart.directories.data(self.process.subject.application_id)
     }
 
     async fn unless_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {

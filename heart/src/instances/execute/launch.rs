@@ -4,37 +4,31 @@
 //! A one-off command in its own instance takes the same steps, and runs in place of the application.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use common::application::image::VOLUMES;
-use common::application::{Program, StopSignal};
-use common::assignment::{AssignedInstance, service_of_directory};
-use common::id::{ApplicationId, InstanceId};
+use common::application::StopSignal;
+use common::assignment::AssignedInstance;
+use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
-use super::container::ContainedProcess;
-use super::kept_paths::KeepSetup;
 use super::supervise::{Stage, Supervision};
 use super::{Executor, Shared};
-use crate::builds::cache::Cache;
 use crate::crash_point::CrashPoint;
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::local::journal::Written;
 use crate::instances::local::{Event, FENCE_GRACE};
-use crate::instances::sandbox_planner::SandboxInputs;
-use crate::instances::{keep, shared_directories};
+use crate::instances::shared_directories;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::own_port;
 use crate::process::ending;
 use crate::process::environment::{self, ProcessPaths};
+use crate::process::kind::{AssignedProcess, ProcessKind};
 use crate::process::script::{STARTUP_TIMEOUT, Scripts};
 use crate::process::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
-use crate::runtimes::{NodeRuntime, SERVER_PREFIX, Start};
-use crate::sandbox::MemoryRank;
-use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, UserRange};
+use crate::runtimes::{NodeRuntime, Start};
+use crate::sandbox::{PM, Sandbox};
 
 /// One start of an instance.
 #[derive(Debug)]
@@ -57,76 +51,21 @@ pub(crate) struct Launch {
     pub(crate) one_off: Option<OneOff>,
 }
 
-/// A one-off command, whose caller waits for it.
+/// A command whose caller waits for it: a one-off command, a task or the client of a service.
 #[derive(Clone, Debug)]
 pub(crate) struct OneOff {
     /// The program and its arguments.
     pub(crate) command: Vec<String>,
     /// The input and output of the command.
     pub(crate) streams: Streams,
-    /// True if the command consists of arguments for `pm`.
-    pub(crate) is_delegated: bool,
-}
-
-impl OneOff {
-    /// True for the client of a service: `pm service client …`.
-    fn is_client(&self) -> bool {
-        // A delegated command lacks the first word, `pm`.
-        let first_argument = if self.is_delegated { 0 } else { 1 };
-        let prefix = ["service".to_owned(), "client".to_owned()];
-        self.command.get(first_argument..).is_some_and(|arguments| arguments.starts_with(&prefix))
-    }
+    /// The purpose of the command.
+    pub(crate) kind: ProcessKind,
 }
 
 impl Launch {
-    /// True if this launch runs `pm` itself, as a task that the leader delegated.
-    fn is_delegated(&self) -> bool {
-        matches!(&self.one_off, Some(one_off) if one_off.is_delegated)
-    }
-
-    /// True if this launch runs the client of a service.
-    fn is_client(&self) -> bool {
-        self.one_off.as_ref().is_some_and(OneOff::is_client)
-    }
-
-    /// The directory below the package in which the process starts. `pm` itself always starts at the top.
-    fn subdirectory(&self) -> Option<&str> {
-        let starts_at_top = match &self.one_off {
-            Some(one_off) => one_off.is_delegated || one_off.is_client(),
-            None => !matches!(self.assigned.runtime.program, Program::Command { .. }),
-        };
-        if starts_at_top { None } else { self.assigned.directory.as_deref() }
-    }
-
-    const fn priority(&self) -> Priority {
-        if self.one_off.is_some() { Priority::Background } else { Priority::Serving }
-    }
-
-    fn rank(&self) -> MemoryRank {
-        // Older pacemakers do not mark servers, so the name of the plugin counts too.
-        let plugin = self.assigned.runtime.plugin.as_str();
-        if self.assigned.is_server || plugin.starts_with(SERVER_PREFIX) {
-            MemoryRank::Server
-        } else {
-            MemoryRank::Application
-        }
-    }
-
-    /// The mounts of the application's directories on shared storage.
-    fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
-        let directories = &self.assigned.shared_directories;
-        let client_directories = if self.is_client() { &directories[..] } else { &[] };
-        let client_mounts = shared_directories::client_mounts(client_directories);
-        shared_directories::mounts(directories).chain(client_mounts)
-    }
-
-    /// Creates the application's directories. Returns the mount that only the client of a service sees.
-    fn create_data_dirs(&self, data: &DataDirectories<'_>, user: Option<u32>) -> io::Result<Option<Mount>> {
-        data.create(user)?;
-        if !self.is_client() || data.names.is_empty() {
-            return Ok(None);
-        }
-        data.mount_for_client(user).map(Some)
+    fn process<'a>(&'a self, directory: &'a WorkDirectory) -> AssignedProcess<'a> {
+        let kind = self.one_off.as_ref().map_or(ProcessKind::Instance, |one_off| one_off.kind);
+        AssignedProcess { port: self.port, ..AssignedProcess::of_instance(kind, &self.assigned, self.run, directory) }
     }
 }
 
@@ -200,27 +139,31 @@ impl Shared {
     /// Starts the process of an instance that is laid out.
     pub(crate) async fn start(&self, launch: Launch) -> Result<ProcessRecord, Failure> {
         let assigned = &launch.assigned;
-        let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        let directory = self.directories.instance(assigned.id);
+        let process = launch.process(&directory);
+        let is_instance = process.kind == ProcessKind::Instance;
+
+        let user = self.owner(process.home, process.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
 
         // Only the first start waits for the types under `after`: neither a restart nor a one-off command does.
         if let Some(network) = &assigned.network
             && !network.after.is_empty()
-            && launch.one_off.is_none()
+            && is_instance
             && !launch.has_served
         {
             self.wait_for_peers(assigned.id, network, &launch.cancelled).await?;
         }
         let _toolchains = self.hold_toolchains(Some(&assigned.runtime), &launch.cancelled).await?;
 
-        let subdirectory = launch.subdirectory().map(str::to_owned);
-        let mut prepared = self.prepare(&launch)?;
-        self.add_container(&launch, &mut prepared).await?;
-        if launch.one_off.is_none() {
+        let subdirectory = process.subdirectory.map(str::to_owned);
+        let mut prepared = self.prepare(&launch, &process, user)?;
+        self.add_container(assigned, &process, &mut prepared).await?;
+        if is_instance {
             crate::output::instance_logs::describe(&self.directories, assigned);
         }
 
-        let kept_mounts = self.prepare_kept_paths(&launch, &prepared.directory).await?;
+        let kept_mounts = self.prepare_kept_paths(&process, &launch.cancelled).await?;
         if let Some(sandbox) = &mut prepared.sandbox {
             sandbox.kept = kept_mounts;
         }
@@ -250,7 +193,7 @@ impl Shared {
         let run_directory = prepared.directory.run();
         let mut specification = prepared.into_specification(assigned);
         specification.directory.extend(subdirectory);
-        if launch.one_off.is_none()
+        if is_instance
             && let Some(image) = assigned.runtime.image()
             && let Some(sandbox) = &mut specification.sandbox
             && let Some(root) = &mut sandbox.image
@@ -259,15 +202,20 @@ impl Shared {
         }
         specification.streams = launch.one_off.map(|one_off| one_off.streams);
 
-        let process = self.runs.launch(specification, run_directory).await?;
+        let record = self.runs.launch(specification, run_directory).await?;
         self.metrics.record_spawn(started_at.elapsed());
-        Ok(process)
+        Ok(record)
     }
 
     /// Works out the environment, the arguments and the sandbox of a process, and creates its directories.
-    fn prepare(&self, launch: &Launch) -> Result<PreparedLaunch, Failure> {
+    fn prepare(
+        &self,
+        launch: &Launch,
+        process: &AssignedProcess<'_>,
+        user: Option<u32>,
+    ) -> Result<PreparedLaunch, Failure> {
         let assigned = &launch.assigned;
-        let directory = self.directories.instance(assigned.id);
+        let directory = process.directory.clone();
         let home = self.planner.home(assigned.home.as_deref());
         let paths = ProcessPaths::of(home, &directory);
 
@@ -278,50 +226,8 @@ impl Shared {
         let arguments = self.arguments(launch, &runtime, port)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
 
-        let user = self.owner(home, &assigned.subject)?;
-        let data = DataDirectories {
-            directory: self.directories.data(assigned.subject.application_id),
-            names: &assigned.directories,
-        };
-        let client_mount = self
-            .planner
-            .make_writable(&directory, user)
-            .and_then(|()| launch.create_data_dirs(&data, user))
-            .map_err(disk_failure("create the instance's directories"))?;
-        if home.is_none() {
-            data.use_host_paths(&mut environment);
-            shared_directories::use_host_paths(&assigned.shared_directories, &mut environment);
-        }
-
-        let cache = self.delegated_task_cache(launch, user)?;
-        if let Some(cache) = &cache {
-            cache.set_variables(&mut environment, home.is_some());
-        }
-
-        let other_mounts = cache
-            .iter()
-            .map(Cache::mounts)
-            .chain(launch.shared_mounts())
-            .chain(self.toolchain_mounts(Some(&assigned.runtime)));
-        let mut limits = self.planner.limits(assigned.limits);
-        if launch.is_client() {
-            // A backup copies databases to `/tmp`, so the disk limit must not apply.
-            limits.disk = None;
-        }
-        let sandbox = home.map(|home| {
-            self.planner.plan(SandboxInputs {
-                application: assigned.subject.application_id,
-                home,
-                directory: &directory,
-                run: format!("{}.{}", assigned.id, launch.run),
-                limits,
-                priority: launch.priority(),
-                rank: launch.rank(),
-                filters_calls: assigned.filters_calls,
-                mounts: data.mounts().chain(client_mount).chain(other_mounts).collect(),
-            })
-        });
-        let sandbox = sandbox.transpose()?;
+        self.planner.make_writable(&directory, user).map_err(disk_failure("create the instance's directories"))?;
+        let sandbox = self.prepare_sandbox(process, &mut environment)?.sandbox;
 
         Ok(PreparedLaunch {
             directory,
@@ -336,39 +242,20 @@ impl Shared {
     }
 
     /// Adds the image and the own network of a process, if it has them.
-    async fn add_container(&self, launch: &Launch, prepared: &mut PreparedLaunch) -> Result<(), Failure> {
-        let assigned = &launch.assigned;
-        if launch.is_client() {
-            // The files of volumes belong to many users, which backups must read and restore.
-            let has_volumes = assigned.directories.iter().any(|name| service_of_directory(name) == VOLUMES);
-            if has_volumes
-                && let Some(sandbox) = &mut prepared.sandbox
-                && sandbox.user.is_some()
-            {
-                sandbox.users = Some(UserRange::of(assigned.subject.application_id, sandbox.user));
-            }
-        }
-
-        let process = ContainedProcess {
-            runtime: Some(&assigned.runtime),
-            network: assigned.network.as_ref(),
-            subject: &assigned.subject,
-            env: &assigned.env,
-            directories: &assigned.directories,
-            keep: assigned.keep.as_ref(),
-            instance_type: Some(&assigned.instance_type),
-            instance: assigned.id,
-            directory: &prepared.directory,
-            port: launch.port,
-        };
-        let image = self.containerize(&process, prepared.sandbox.as_mut(), &mut prepared.environment).await?;
+    async fn add_container(
+        &self,
+        assigned: &AssignedInstance,
+        process: &AssignedProcess<'_>,
+        prepared: &mut PreparedLaunch,
+    ) -> Result<(), Failure> {
+        let image = self.containerize(process, prepared.sandbox.as_mut(), &mut prepared.environment).await?;
         let Some(image) = image else {
             return Ok(());
         };
 
         prepared.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
         prepared.paths.home = image.directory;
-        if launch.one_off.is_none() {
+        if process.kind == ProcessKind::Instance {
             prepared.arguments = image.arguments;
         }
         // The image's stop signal, if it has one, replaces SIGTERM.
@@ -388,7 +275,7 @@ impl Shared {
         };
 
         if let Some(one_off) = &launch.one_off {
-            let program = one_off.is_delegated.then(|| pm.to_string_lossy().into_owned());
+            let program = one_off.kind.is_task().then(|| pm.to_string_lossy().into_owned());
             return Ok(program.into_iter().chain(one_off.command.iter().cloned()).collect());
         }
 
@@ -406,50 +293,6 @@ impl Shared {
 
         let is_local = self.address.borrow().is_loopback();
         runtime.arguments(&Start { assigned, port, code: directory.tree_or_code(), pm, is_local })
-    }
-
-    /// Prepares the kept paths, if there are any. The client of a service uses only the directory that stores them.
-    async fn prepare_kept_paths(
-        &self,
-        launch: &Launch,
-        directory: &WorkDirectory,
-    ) -> Result<Option<KeptMounts>, Failure> {
-        let assigned = &launch.assigned;
-        let Some(keep) = &assigned.keep else {
-            return Ok(None);
-        };
-        if assigned.runtime.image().is_some() {
-            return Ok(None);
-        }
-
-        if launch.is_delegated() || launch.is_client() {
-            let instances = self.directories.instances();
-            let store = self.directories.data(assigned.subject.application_id).join(&keep.directory);
-            keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;
-            return Ok(None);
-        }
-
-        let keep_setup = KeepSetup {
-            heart: self,
-            keep,
-            subject: &assigned.subject,
-            home: self.planner.home(assigned.home.as_deref()),
-            directory,
-            instance: assigned.id,
-            log_limits: assigned.logs.unwrap_or_default().into(),
-            run: format!("{}.{}", assigned.id, launch.run),
-            cancelled: &launch.cancelled,
-        };
-        keep_setup.prepare().await.map(Some)
-    }
-
-    /// The cache that delegated tasks of an application share; none without an application.
-    fn delegated_task_cache(&self, launch: &Launch, user: Option<u32>) -> Result<Option<Cache>, Failure> {
-        let application = launch.assigned.subject.application_id;
-        if !launch.is_delegated() || application == ApplicationId(0) {
-            return Ok(None);
-        }
-        self.cache(application, user).map(Some)
     }
 
     /// The lease that an exclusive instance needs to run, if another node could start it.

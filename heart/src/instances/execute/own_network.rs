@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use super::container::ContainedProcess;
 use crate::failure::failure;
 use crate::firewall::Family;
 use crate::instances::network::{HOSTS_FILE, mount_text, name_servers, read_node_file};
 use crate::machine::listening::peer_addresses;
+use crate::process::kind::AssignedProcess;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Confined, Network, PeerListener};
 
@@ -55,7 +55,7 @@ impl Shared {
     pub(crate) async fn add_network(
         &self,
         sandbox: &mut Sandbox,
-        process: &ContainedProcess<'_>,
+        process: &AssignedProcess<'_>,
         ports: &OwnPorts,
     ) -> Result<(), Failure> {
         let Some(assigned) = process.network else {
@@ -110,7 +110,7 @@ impl Shared {
         &self,
         sandbox: &mut Sandbox,
         assigned: &AssignedNetwork,
-        process: &ContainedProcess<'_>,
+        process: &AssignedProcess<'_>,
         ports: &OwnPorts,
     ) -> io::Result<Network> {
         let instance = process.instance;

@@ -14,6 +14,7 @@ use super::{
 use crate::failure::failure;
 use crate::machine::clock::Moment;
 use crate::machine::ports::{NoFreePort, PortCheck};
+use crate::process::kind::ProcessKind;
 use crate::process::shim::ProcessRecord;
 
 /// An event on this node.
@@ -281,11 +282,8 @@ impl Local {
     }
 
     /// Records that a build has started.
-    pub fn begin_build(&mut self, job: JobId, is_release_command: bool) {
-        self.builds.insert(
-            job,
-            LocalBuild { is_release_command, state: BuildState::Running, is_aborted: false, tools: Vec::new() },
-        );
+    pub fn begin_build(&mut self, job: JobId, kind: ProcessKind) {
+        self.builds.insert(job, LocalBuild { kind, state: BuildState::Running, is_aborted: false, tools: Vec::new() });
     }
 
     /// Records that a build has been canceled.

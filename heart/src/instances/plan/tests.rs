@@ -179,7 +179,7 @@ fn builds_start_once_and_are_later_cancelled_or_forgotten() {
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::Build(job)]);
 
     let mut build =
-        LocalBuild { is_release_command: false, state: BuildState::Running, is_aborted: false, tools: Vec::new() };
+        LocalBuild { kind: ProcessKind::Build, state: BuildState::Running, is_aborted: false, tools: Vec::new() };
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);
 

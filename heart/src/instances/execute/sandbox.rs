@@ -1,0 +1,136 @@
+//! Prepares the sandbox of a process according to its kind.
+//!
+//! Two later steps may have to wait: `container` adds an image and an own network, and `kept_paths` adds its mounts.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use common::application::Limits;
+use common::application::image::VOLUMES;
+use common::assignment::service_of_directory;
+use common::id::ApplicationId;
+use common::instance::Failure;
+
+use super::Shared;
+use crate::builds::cache::Cache;
+use crate::failure::disk_failure;
+use crate::instances::sandbox_planner::SandboxInputs;
+use crate::instances::shared_directories;
+use crate::process::kind::{AssignedProcess, ProcessKind};
+use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange};
+
+/// The sandbox of a process, and the cache that the process uses.
+#[derive(Debug)]
+pub(crate) struct PreparedSandbox {
+    /// None on a node without sandboxes.
+    pub(crate) sandbox: Option<Sandbox>,
+    pub(crate) cache: Option<Cache>,
+}
+
+impl Shared {
+    /// Creates the directories that a process uses, puts their paths into its environment, and plans its sandbox. The
+    /// runtime's commands must exist already, or they are not mounted.
+    pub(crate) fn prepare_sandbox(
+        &self,
+        process: &AssignedProcess<'_>,
+        environment: &mut BTreeMap<String, String>,
+    ) -> Result<PreparedSandbox, Failure> {
+        let application = process.subject.application_id;
+        let home = self.planner.home(process.home);
+        let user = self.owner(home, process.subject)?;
+
+        let data = DataDirectories { directory: self.directories.data(application), names: process.directories };
+        let mut mounts = create_data_directories(process.kind, &data, user)
+            .map_err(disk_failure("create the application's directories"))?;
+
+        let cache = if has_cache(process) { Some(self.cache(application, user)?) } else { None };
+        if let Some(cache) = &cache {
+            cache.set_variables(environment, home.is_some());
+            mounts.push(cache.mounts());
+        }
+
+        let Some(home) = home else {
+            data.use_host_paths(environment);
+            shared_directories::use_host_paths(process.shared_directories, environment);
+            return Ok(PreparedSandbox { sandbox: None, cache });
+        };
+
+        mounts.extend(shared_directories::mounts(process.shared_directories));
+        if process.kind.is_service_client() {
+            mounts.extend(shared_directories::client_mounts(process.shared_directories));
+        }
+        mounts.extend(self.toolchain_mounts(process.runtime));
+
+        let mut sandbox = self.planner.plan(SandboxInputs {
+            application,
+            home,
+            directory: process.directory,
+            run: process.run_name.clone(),
+            limits: applicable_limits(process.kind, self.planner.limits(process.limits)),
+            priority: priority(process.kind),
+            rank: memory_rank(process),
+            filters_calls: process.filters_calls,
+            mounts,
+        })?;
+
+        // The files of volumes belong to many users, which backups must read and restore.
+        let has_volumes = process.directories.iter().any(|name| service_of_directory(name) == VOLUMES);
+        if process.kind.is_service_client() && has_volumes && user.is_some() {
+            sandbox.users = Some(UserRange::of(application, user));
+        }
+
+        Ok(PreparedSandbox { sandbox: Some(sandbox), cache })
+    }
+
+    /// The application's cache on this node, which can be deleted at any time.
+    pub(crate) fn cache(&self, application: ApplicationId, user: Option<u32>) -> Result<Cache, Failure> {
+        let cache = Cache(self.directories.cache(application));
+        cache.create(user).map_err(disk_failure("create the build cache"))?;
+        Ok(cache)
+    }
+}
+
+/// Creates the directories of the application's services, and returns their mounts.
+fn create_data_directories(kind: ProcessKind, data: &DataDirectories<'_>, user: Option<u32>) -> io::Result<Vec<Mount>> {
+    data.create(user)?;
+
+    let mut mounts: Vec<Mount> = data.mounts().collect();
+    if kind.is_service_client() && !data.names.is_empty() {
+        mounts.push(data.mount_for_client(user)?);
+    }
+    Ok(mounts)
+}
+
+/// True for builds, and for tasks that belong to an application.
+fn has_cache(process: &AssignedProcess<'_>) -> bool {
+    let has_application = process.subject.application_id != ApplicationId(0);
+    process.kind == ProcessKind::Build || (process.kind.is_task() && has_application)
+}
+
+/// The limits that apply to a kind of process, out of the limits of the manifest and the node.
+fn applicable_limits(kind: ProcessKind, limits: Limits) -> Limits {
+    match kind {
+        ProcessKind::Instance | ProcessKind::OneOff | ProcessKind::Task => limits,
+        // A compiler needs more memory than the program that it compiles.
+        ProcessKind::Build | ProcessKind::ReleaseCommand => Limits { pids: limits.pids, ..Limits::default() },
+        // A backup copies databases to `/tmp`, so the disk limit must not apply.
+        ProcessKind::ServiceClient { .. } => Limits { disk: None, ..limits },
+    }
+}
+
+fn priority(kind: ProcessKind) -> Priority {
+    if kind == ProcessKind::Instance { Priority::Serving } else { Priority::Background }
+}
+
+fn memory_rank(process: &AssignedProcess<'_>) -> MemoryRank {
+    if process.kind == ProcessKind::Build {
+        MemoryRank::Build
+    } else if process.is_server {
+        MemoryRank::Server
+    } else {
+        MemoryRank::Application
+    }
+}
+
+#[cfg(test)]
+mod tests;
