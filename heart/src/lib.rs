@@ -40,6 +40,7 @@ mod toolchains;
 mod failure;
 mod http;
 mod metrics;
+mod records;
 mod start;
 
 #[cfg(test)]

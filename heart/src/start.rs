@@ -380,9 +380,9 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
         None
     });
 
-    let (journal, entries) = Journal::open(&directories.journal()).map_err(Error::Journal)?;
+    let (journal, journal_content) = Journal::open(&directories.journal()).map_err(Error::Journal)?;
     let can_use = |directory: &WorkDirectory, application| planner.can_use(directory, application);
-    let instances = adopt::adopt(&directories, entries, &boot_id, &can_use).map_err(Error::Adopt)?;
+    let instances = adopt::adopt(&directories, journal_content, &boot_id, &can_use).map_err(Error::Adopt)?;
     Trees::new(directories.clone()).clean_up().map_err(directory_error(directories.trees()))?;
     let used_ports: Vec<u16> = instances.values().filter_map(|stored| stored.entry.port).collect();
     let local = Local { instances, ports: Ports::new(&config.ports, &used_ports), ..Local::default() };

@@ -36,9 +36,11 @@ use super::cache::Cache;
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::execute::sandbox::PreparedSandbox;
 use crate::instances::execute::{Executor, Shared};
+use crate::instances::keep::record::KeepRecord;
+use crate::instances::keep::retained::set_aside_damaged;
 use crate::instances::local::Event;
 use crate::instances::shared_directories;
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::removal::discard;
 use crate::process::environment::{self, ProcessPaths};
 use crate::process::kind::{AssignedProcess, ProcessKind, detached_command, is_attended};
@@ -98,7 +100,7 @@ impl Shared {
 
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
-        remove(assigned.job, directory.root().to_owned()).await;
+        remove(&self.directories, assigned.job).await;
         outcome
     }
 
@@ -385,8 +387,17 @@ async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
 
 /// Removes a build's directory in the background, because it may have thousands of files. If this fails, the next
 /// heart removes it. The build is still successful: its package may already be stored.
-async fn remove(job: JobId, root: PathBuf) {
-    if let Err(failure) = blocking(move || discard(&root)).await {
+async fn remove(directories: &Directories, job: JobId) {
+    let directories = directories.clone();
+    let removal = move || {
+        let directory = directories.build(job);
+        if KeepRecord::is_damaged(&directory) {
+            set_aside_damaged(&directories, &directory)
+        } else {
+            discard(directory.root())
+        }
+    };
+    if let Err(failure) = blocking(removal).await {
         tracing::error!(%job, reason = %failure.message, "could not remove a build's directory");
     }
 }

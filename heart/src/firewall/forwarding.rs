@@ -6,6 +6,7 @@ use std::{fs, io};
 use super::other_firewalls;
 use super::tables::{Family, Table};
 use crate::machine::processes::ProcessIdentity;
+use crate::records;
 
 /// Installs the rules, and turns forwarding on. `record` notes that this heart has done so, and `tunnel` gets a copy of
 /// the rules.
@@ -27,7 +28,7 @@ pub(super) fn apply(family: Family, record: &Path, tunnel: &Path) -> io::Result<
     }
 
     // There is no record if another program has turned forwarding on.
-    let record_text = fs::read_to_string(&record).unwrap_or_default();
+    let record_text = records::read_with(&record, |path| fs::read_to_string(path)).unwrap_or_default();
     if let Some(interfaces) = record_text.strip_prefix(&boot_id) {
         let interfaces: Vec<&str> = interfaces.split_whitespace().collect();
         Table::no_transit(family, &interfaces).install()?;

@@ -8,6 +8,7 @@ use super::other_firewalls;
 use crate::machine::directories::Directories;
 use crate::machine::processes::ProcessIdentity;
 use crate::machine::tools::{find_tool, run_tool};
+use crate::records;
 
 /// Deletes the heart's tables, and its exceptions in other firewalls.
 ///
@@ -32,7 +33,8 @@ pub fn has_enabled_forwarding(heart: &Path) -> [bool; 2] {
     let record = Directories::new(heart.to_owned()).forwarding_record();
     ["", "v6"].map(|suffix| {
         // There is no record if the heart has never turned forwarding on.
-        let text = fs::read_to_string(record.with_extension(suffix)).unwrap_or_default();
+        let text =
+            records::read_with(&record.with_extension(suffix), |path| fs::read_to_string(path)).unwrap_or_default();
         ProcessIdentity::current().is_ok_and(|process| text.starts_with(&process.boot_id))
     })
 }

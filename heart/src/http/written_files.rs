@@ -53,7 +53,13 @@ async fn list_hidden(
 ) -> Result<Json<BTreeSet<String>>, StatusCode> {
     let directory = |id| directories.instance(id);
     let [old, new] = releases.map(|ids| Vec::from_iter(ids.into_iter().map(directory)));
-    let list = move || Ok(new.iter().flat_map(|instance| hidden_files(&old, instance)).collect());
+    let list = move || {
+        let mut hidden = BTreeSet::new();
+        for instance in &new {
+            hidden.extend(hidden_files(&old, instance)?);
+        }
+        Ok(hidden)
+    };
     host::blocking(list).await.map(Json).map_err(|error| unavailable(&error))
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Runs once, before anything else. A process is adopted only if its shim is provably the recorded one (PID, start
 //! time and boot ID, verified through a pidfd). An unrelated process that has this PID today is neither adopted nor
-//! signalled. Instances that are not in the journal are killed and removed.
+//! signalled. Instances that are not in the journal are killed and removed. If a record is damaged, their files are
+//! set aside instead of deleted.
 //!
 //! What cannot be removed, perhaps because an administrator mounted something there, is logged and skipped: at most,
 //! its own instance fails.
@@ -17,6 +18,9 @@ use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
 use host::{error_chain, remove_if_present};
 
+use super::keep::record::KeepRecord;
+use super::keep::retained::set_aside_damaged;
+use super::local::journal::JournalContent;
 use super::local::{Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart};
 use crate::failure::failure;
 use crate::machine::clock::Moment;
@@ -27,6 +31,7 @@ use crate::process::ending::End;
 use crate::process::kind::NO_INSTANCE;
 use crate::process::runs;
 use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification};
+use crate::records;
 
 /// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
 const SHIM_START_TIMEOUT: Duration = Duration::from_millis(500);
@@ -73,15 +78,15 @@ type CanUse<'a> = &'a dyn Fn(&WorkDirectory, ApplicationId) -> bool;
 /// If a directory cannot be read, or a process without an instance cannot be ended.
 pub(crate) fn adopt(
     directories: &Directories,
-    entries: BTreeMap<InstanceId, Entry>,
+    journal: JournalContent,
     boot_id: &str,
     can_use: CanUse<'_>,
 ) -> Result<BTreeMap<InstanceId, LocalInstance>, Error> {
-    remove_strays(directories, &entries)?;
+    remove_strays(directories, &journal)?;
     remove_builds(directories)?;
 
     let mut instances = BTreeMap::new();
-    for (id, entry) in entries {
+    for (id, entry) in journal.entries {
         let instance = adopt_instance(directories, id, entry, boot_id, can_use)?;
         instances.insert(id, instance);
     }
@@ -169,7 +174,7 @@ fn adopt_instance(
 fn was_moved(directory: &WorkDirectory) -> bool {
     // The old path may still lead here, through a link or a mount.
     let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
-    StoredSpecification::read(&directory.run()).is_ok_and(|stored| {
+    records::read_with(&directory.run(), StoredSpecification::read).is_ok_and(|stored| {
         let original = stored.specification.log_directory.parent();
         original.and_then(identity) != identity(directory.root())
     })
@@ -244,11 +249,18 @@ fn try_remove(path: &Path) {
     }
 }
 
+/// Sets a directory with a damaged record aside, or logs why it cannot.
+fn try_set_aside(directories: &Directories, directory: &WorkDirectory) {
+    if let Err(error) = set_aside_damaged(directories, directory) {
+        tracing::error!(path = %directory.root().display(), %error, "could not set aside files with a damaged record");
+    }
+}
+
 /// Ends and removes instances that are not in the journal.
-fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry>) -> Result<(), Error> {
+fn remove_strays(directories: &Directories, journal: &JournalContent) -> Result<(), Error> {
     for path in list(&directories.instances())? {
         let id: Option<InstanceId> = path.file_name().and_then(|name| name.to_str()?.parse().ok());
-        if id.is_some_and(|id| entries.contains_key(&id)) {
+        if id.is_some_and(|id| journal.entries.contains_key(&id)) {
             continue;
         }
 
@@ -261,6 +273,11 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
             continue;
         }
 
+        if id.is_some_and(|id| journal.unreadable.contains(&id) || KeepRecord::is_damaged(&directory)) {
+            try_set_aside(directories, &directory);
+            continue;
+        }
+
         tracing::info!(directory = %path.display(), "removing an instance that is not in the journal");
         try_remove(&path);
     }
@@ -270,11 +287,13 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
 /// Ends and removes all builds. Builds that are still assigned start over.
 fn remove_builds(directories: &Directories) -> Result<(), Error> {
     for path in list(&directories.builds())? {
-        let run = WorkDirectory::at(path.clone()).run();
-        if !end_run(&run, NO_INSTANCE) {
+        let directory = WorkDirectory::at(path.clone());
+        if !end_run(&directory.run(), NO_INSTANCE) {
             continue;
         }
-        if let Err(error) = discard(&path) {
+        if KeepRecord::is_damaged(&directory) {
+            try_set_aside(directories, &directory);
+        } else if let Err(error) = discard(&path) {
             tracing::error!(path = %path.display(), %error, "could not remove a build of an earlier heart");
         }
     }
@@ -355,6 +374,10 @@ mod tests {
 
     const INSTANCE: InstanceId = InstanceId(1);
 
+    fn journal(entries: BTreeMap<InstanceId, Entry>) -> JournalContent {
+        JournalContent { entries, unreadable: Vec::new() }
+    }
+
     fn has_code(directory: &WorkDirectory, _: ApplicationId) -> bool {
         directory.code().is_dir()
     }
@@ -376,7 +399,7 @@ mod tests {
         entry.port = Some(20_000);
         let entries = BTreeMap::from([(INSTANCE, entry)]);
 
-        let mut instances = adopt(&directories, entries, "this boot", &has_code).unwrap();
+        let mut instances = adopt(&directories, journal(entries), "this boot", &has_code).unwrap();
 
         (instances.remove(&INSTANCE).unwrap(), directory, root)
     }
@@ -433,7 +456,7 @@ mod tests {
         let entry = Entry::new(&samples::instance(1), &identity.boot_id);
 
         let entries = BTreeMap::from([(INSTANCE, entry)]);
-        let instances = adopt(&directories, entries, &identity.boot_id, &has_code).unwrap();
+        let instances = adopt(&directories, journal(entries), &identity.boot_id, &has_code).unwrap();
 
         let condition = &instances[&INSTANCE].condition;
         assert!(matches!(condition, Condition::Stopping { process: stopped, .. } if *stopped == process));
@@ -455,7 +478,8 @@ mod tests {
         entry.is_laid_out = true;
         fs::create_dir_all(directories.instance(INSTANCE).code()).unwrap();
 
-        let instances = adopt(&directories, BTreeMap::from([(INSTANCE, entry)]), "this boot", &has_code).unwrap();
+        let instances =
+            adopt(&directories, journal(BTreeMap::from([(INSTANCE, entry)])), "this boot", &has_code).unwrap();
 
         assert!(instances[&INSTANCE].entry.is_laid_out);
         assert!(stray.exists() && build.exists());
@@ -471,8 +495,30 @@ mod tests {
             fs::write(run.join("process.json"), "").unwrap();
         }
 
-        adopt(&directories, BTreeMap::new(), "this boot", &has_code).unwrap();
+        adopt(&directories, journal(BTreeMap::new()), "this boot", &has_code).unwrap();
 
         assert!(runs.iter().all(|run| run.join("process.json").exists()));
+    }
+
+    #[test]
+    fn files_with_a_damaged_record_or_journal_entry_are_set_aside() {
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        let [unreadable, damaged, stray] = [1, 2, 3].map(|id| directories.instance(InstanceId(id)));
+        let job = directories.build(common::id::JobId(4));
+        for (directory, text) in [(&unreadable, "1"), (&damaged, "2"), (&stray, "3"), (&job, "4")] {
+            host::write_private(&directory.code().join("note"), text.as_bytes()).unwrap();
+        }
+        fs::write(damaged.keep_record(), "{").unwrap();
+        fs::write(job.keep_record(), "{").unwrap();
+        let journal = JournalContent { entries: BTreeMap::new(), unreadable: vec![InstanceId(1)] };
+
+        adopt(&directories, journal, "this boot", &has_code).unwrap();
+
+        let read_note = |path| fs::read_to_string(WorkDirectory::at(path).code().join("note")).unwrap();
+        let mut notes: Vec<String> = list(&directories.damaged()).unwrap().into_iter().map(read_note).collect();
+        notes.sort();
+        assert_eq!(notes, ["1", "2", "4"]);
+        assert!(list(&directories.instances()).unwrap().is_empty());
     }
 }

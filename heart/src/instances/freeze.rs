@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::execute::Executor;
 use crate::machine::directories::{Directories, WorkDirectory, run_directories};
 use crate::process::shim::{FrozenProcesses, ProcessRecord, StoredSpecification};
+use crate::records;
 use crate::sandbox::descriptor_path;
 
 /// The name of the socket in the client's `/tmp`.
@@ -108,10 +109,11 @@ impl Freezer {
             .flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);
         let mut writers = Vec::new();
         for run in runs {
-            let is_writer =
-                StoredSpecification::read(&run).is_ok_and(|StoredSpecification { specification, .. }| {
+            let is_writer = records::read_with(&run, StoredSpecification::read).is_ok_and(
+                |StoredSpecification { specification, .. }| {
                     specification.instance != self.client && specification.data_directory() == Some(&self.data)
-                });
+                },
+            );
             if is_writer {
                 writers.extend(ProcessRecord::read(&run)?);
             }

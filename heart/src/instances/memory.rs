@@ -20,6 +20,7 @@ use crate::machine::directories::{Directories, run_directories};
 use crate::machine::memory::meminfo_field;
 use crate::process::runs::EVICTED_MARKER;
 use crate::process::shim::{ExitRecord, RunOwner, StoredSpecification};
+use crate::records;
 use crate::sandbox::group::Groups;
 use crate::sandbox::{Group, MemoryRank};
 
@@ -101,11 +102,11 @@ fn check(groups: &Groups, directories: &Directories) -> Option<Duration> {
 fn list_runs(directories: &Directories) -> (Vec<RunMemory>, Vec<RunFiles>) {
     let measure = |directory: PathBuf| {
         // Startup commands that have ended name the same group as their instance.
-        if !matches!(ExitRecord::read(&directory), Ok(None)) {
+        if !matches!(records::read_with(&directory, ExitRecord::read), Ok(None)) {
             return None;
         }
 
-        let specification = StoredSpecification::read(&directory).ok()?.specification;
+        let specification = records::read_with(&directory, StoredSpecification::read).ok()?.specification;
         let sandbox = specification.sandbox.as_ref()?;
         let is_server =
             sandbox.rank.map_or_else(|| specification.is_managed_server(), |rank| rank == MemoryRank::Server);

@@ -32,6 +32,7 @@ use crate::process::kind::ProcessKind;
 use crate::process::shim::log::{Masker, Masks};
 use crate::process::shim::{Ending, ExitRecord, ProcessRecord, Streams};
 use crate::process::{environment, runs};
+use crate::records;
 
 /// The limit of one-off commands per node; each costs as much as an instance.
 pub(crate) const RUNS_MAX: usize = 32;
@@ -216,7 +217,10 @@ fn standalone_launch(assigned: AssignedInstance, one_off: OneOff, cancelled: &Ca
 }
 
 fn end_of(run_directory: &std::path::Path) -> RunEnd {
-    let record = ExitRecord::read(run_directory).ok().flatten();
+    let record = match records::read_with(run_directory, ExitRecord::read) {
+        Ok(record) => record,
+        Err(error) => return RunEnd::failed(format!("its exit code is unknown: {error}")),
+    };
     match record.map(|record| record.ending) {
         Some(Ending::Exited { code }) => RunEnd { code: u8::try_from(code).ok(), message: None },
         Some(Ending::Signalled { signal }) => {

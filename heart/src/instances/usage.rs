@@ -3,7 +3,6 @@
 //! An instance that has used no processor time has changed neither its files nor its ports, so it costs one read.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +22,7 @@ use crate::failure::failure;
 use crate::instances::snapshot::Usages;
 use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
 use crate::process::shim::{ProcessRecord, StoredSpecification};
+use crate::records;
 use crate::sandbox::{Files, Group, Sandbox};
 
 /// Short enough to show what happens during a deployment.
@@ -168,7 +168,7 @@ fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceRep
     for (id, pid) in running {
         runs.entry(id).or_insert_with(|| {
             let directory = directories.instance(id);
-            let stored = StoredSpecification::read(&directory.run());
+            let stored = records::read_with(&directory.run(), StoredSpecification::read);
             WatchedRun {
                 pid,
                 started: None,
@@ -261,7 +261,7 @@ impl WatchedRun {
         let is_stale = self.sandbox.is_some() && keep::has_stale_mounts(&self.directory);
         if is_stale
             && self.was_stale
-            && let Ok(Some(process)) = ProcessRecord::read(&self.directory.run())
+            && let Ok(Some(process)) = records::read_with(&self.directory.run(), ProcessRecord::read)
             && process.application.pid == self.pid
         {
             tracing::info!(pid = self.pid, "restarting an instance whose kept directories were restored");
@@ -283,7 +283,7 @@ impl Executor {
         let checked = host::spawn_blocking(move || {
             let runs = [directory.startup(), directory.run()];
             runs.iter().find_map(|run| {
-                let sandbox = StoredSpecification::read(run).ok()?.specification.sandbox?;
+                let sandbox = records::read_with(run, StoredSpecification::read).ok()?.specification.sandbox?;
                 sandbox.limits.disk?;
                 quota_failure(&sandbox, written(&sandbox, &directory))
             })
@@ -300,7 +300,7 @@ fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
     let changed = match &sandbox.files {
         Files::Layered { .. } => host::directory_size(&directory.layer().join(LAYER_FILES)),
         Files::Own(_) => {
-            let package_bytes = fs::read_to_string(directory.package_size()).ok().and_then(|text| text.parse().ok());
+            let package_bytes = records::read(&directory.package_size()).ok();
             // The size of a copy that was made without a sandbox is unknown.
             package_bytes
                 .map_or(0, |package_bytes| host::directory_size(&directory.code()).saturating_sub(package_bytes))

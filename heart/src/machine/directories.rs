@@ -6,6 +6,7 @@
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/retained/<id>/{layer,keep.json,retained.json}, or `code` in place of `layer`
+//! <data>/damaged/<id or job>-<random number>
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
 //! <data>/releases/<job>, <data>/peers/<instance>
 //! <data>/house, house.json, trial, projects
@@ -170,6 +171,11 @@ impl Directories {
 
     pub(crate) fn instance(&self, id: InstanceId) -> WorkDirectory {
         WorkDirectory { root: self.instances().join(id.to_string()) }
+    }
+
+    /// The directories that were set aside because of a damaged record. Only an administrator deletes them.
+    pub(crate) fn damaged(&self) -> PathBuf {
+        self.root.join("damaged")
     }
 
     /// The directories of removed instances that had written data.

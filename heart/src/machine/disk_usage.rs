@@ -8,6 +8,7 @@ use host::directory_size;
 use serde_json::Value;
 
 use super::directories::{Directories, WorkDirectory};
+use crate::records;
 
 /// The usage of a directory's disk; empty if the system does not say.
 pub fn disk_fill(directory: &Path) -> DiskFill {
@@ -37,7 +38,7 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
     });
     add(directories.retained(), &|name| {
         let record = WorkDirectory::at(directories.retained().join(name)).retention_record();
-        let record: Value = serde_json::from_slice(&std::fs::read(record).ok()?).ok()?;
+        let record: Value = records::read(&record).ok()?;
         let application = ApplicationId(record["application"].as_u64()?);
         Some(DiskPart::Retained(application))
     });

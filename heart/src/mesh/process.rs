@@ -17,6 +17,7 @@ use tokio::time::{Instant, Interval};
 
 use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{request_stop, tunnel};
+use crate::records;
 
 const RECORD_FILE: &str = "process.json";
 /// The longest wait for an earlier tunnel to close its listener.
@@ -36,7 +37,7 @@ pub(super) struct TunnelProcess {
 
 /// The tunnel that was started last.
 pub(super) fn recorded(heart: &Path) -> Option<ProcessIdentity> {
-    serde_json::from_slice(&fs::read(tunnel_directory(heart).join(RECORD_FILE)).ok()?).ok()
+    records::read(&tunnel_directory(heart).join(RECORD_FILE)).ok()
 }
 
 impl TunnelProcess {

@@ -34,6 +34,7 @@ use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::kernel;
 use crate::machine::tools::find_tool;
+use crate::records;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// The directory of a package with its images.
@@ -193,7 +194,7 @@ fn give_run_directory(tree: &mut ImageTree, owners: Owners, account: &Account) -
 
 /// The configuration that [`StoredImage::save_config`] has saved.
 pub(crate) fn saved_config(directory: &WorkDirectory) -> io::Result<ImageConfig> {
-    Ok(serde_json::from_slice(&fs::read(directory.image_config())?)?)
+    records::read(&directory.image_config())
 }
 
 /// The failure of an image that could not be read or unpacked.

@@ -14,6 +14,7 @@ use super::last_output;
 use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
 use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log};
 use crate::machine::directories::WorkDirectory;
+use crate::records;
 use crate::sandbox::{LimitEvents, Sandbox};
 
 /// The exit codes of a shell whose command cannot be executed or does not exist; `env` uses them too.
@@ -73,7 +74,7 @@ impl End {
             None
         });
         let record = record.as_ref();
-        let stored = StoredSpecification::read(run_directory).ok();
+        let stored = records::read_with(run_directory, StoredSpecification::read).ok();
         let output_tail = stored.as_ref().map_or_else(String::new, |stored| final_output_of(run_directory, stored));
         let stop_requested = record.is_some_and(|record| record.stop_requested);
         let eviction = eviction(run_directory);
@@ -154,7 +155,7 @@ fn line(at: Timestamp, message: &str) -> String {
 
 /// The end of what the run in this directory has printed so far. Blocks.
 pub(crate) fn final_output(run_directory: &Path) -> String {
-    match StoredSpecification::read(run_directory) {
+    match records::read_with(run_directory, StoredSpecification::read) {
         Ok(stored) => final_output_of(run_directory, &stored),
         Err(_) => String::new(),
     }
@@ -199,7 +200,8 @@ fn eviction(run_directory: &Path) -> Option<String> {
 
 /// The lack of memory or the limit that ended a script. Blocks.
 pub(super) fn resource_cause(run_directory: &Path, record: Option<&ExitRecord>) -> Option<String> {
-    eviction(run_directory).or_else(|| limit(record?, &StoredSpecification::read(run_directory).ok()?))
+    eviction(run_directory)
+        .or_else(|| limit(record?, &records::read_with(run_directory, StoredSpecification::read).ok()?))
 }
 
 /// The likely cause of an end that was not requested.

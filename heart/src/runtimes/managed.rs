@@ -9,13 +9,15 @@ use super::{Runtime, Start, Versions};
 use crate::failure::failure;
 use crate::process::kind::SERVER_PREFIX;
 use crate::process::shim::{Specification, StoredSpecification};
+use crate::records;
 
 /// The verb of `pm` that runs a server.
 const VERB: &str = "server";
 
 /// True if the run in this directory is a managed server. Blocks.
 pub fn is_managed_server(run_directory: &Path) -> bool {
-    StoredSpecification::read(run_directory).is_ok_and(|stored| stored.specification.is_managed_server())
+    records::read_with(run_directory, StoredSpecification::read)
+        .is_ok_and(|stored| stored.specification.is_managed_server())
 }
 
 impl Specification {

@@ -17,6 +17,7 @@ use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::machine::directories::WorkDirectory;
 use crate::process::kind::ProcessKind;
+use crate::records;
 
 /// How long to keep these records; pacemakers have long received the result by then.
 const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -68,7 +69,7 @@ impl Shared {
         if let Err(failure) = &outcome {
             self.retain_databases(assigned, failure.fields.new_databases.clone()).await;
         }
-        remove(assigned.job, directory.root().to_owned()).await;
+        remove(&self.directories, assigned.job).await;
 
         let state = match &outcome {
             Ok(package) => BuildState::Succeeded { package: package.clone() },
@@ -139,8 +140,8 @@ async fn blocking_with<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> +
 
 /// The state of an earlier run; none if this is the first.
 fn previous_state(path: &Path) -> io::Result<Option<BuildState>> {
-    match fs::read(path) {
-        Ok(text) => return Ok(Some(serde_json::from_slice(&text)?)),
+    match records::read(path) {
+        Ok(state) => return Ok(Some(state)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }

@@ -9,6 +9,7 @@ use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::process::environment;
 use crate::process::shim::{ProcessRecord, Specification, StoredSpecification};
+use crate::records;
 use crate::sandbox::Sandbox;
 
 impl Shared {
@@ -42,8 +43,10 @@ impl Specification {
     pub(crate) async fn for_running_instance(instance: &WorkDirectory) -> Option<Self> {
         let run_directory = instance.run();
         let read = move || {
-            let instance_spec = StoredSpecification::read(&run_directory).ok()?.specification;
-            let process = ProcessRecord::read(&run_directory).ok()?.filter(|record| record.application.is_alive())?;
+            let instance_spec = records::read_with(&run_directory, StoredSpecification::read).ok()?.specification;
+            let process = records::read_with(&run_directory, ProcessRecord::read)
+                .ok()?
+                .filter(|record| record.application.is_alive())?;
             let sandbox = instance_spec.sandbox.map(|sandbox| Sandbox { beside: Some(process.application), ..sandbox });
             Some(Self { lease: None, sandbox, ..instance_spec })
         };

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use common::application::image::container::fill_values;
 use common::application::image::{ImageConfig, ImageSpec, RestartPolicy, VOLUMES, Volume};
-use common::application::keep::Inheritance;
+use common::application::keep::{Inheritance, KeptPath};
 use common::application::{RuntimeSpec, StopSignal};
 use common::assignment::service_of_directory;
 use common::instance::{Failure, FailureCode};
@@ -88,9 +88,12 @@ impl Shared {
                 process.instance_type == Some(name)
                     || Volume::parse(&volume.path, name).is_some_and(|parsed| parsed.name == volume.name)
             });
-            // An instance with a damaged record stays in the list, because it may have files for the volume.
-            let kept_paths = KeepRecord::read(&writer.directory).unwrap_or_default().paths;
-            is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept_paths))
+            let is_unkept = |path: KeptPath| match KeepRecord::read(&writer.directory) {
+                Ok(record) => !path.is_in(&record.paths),
+                // The recovery fails with this error if the instance has files for the volume.
+                Err(_) => true,
+            };
+            is_owner && volume.kept_path().is_some_and(is_unkept)
         });
 
         for writer in writers.iter().filter(|writer| writer.is_current) {

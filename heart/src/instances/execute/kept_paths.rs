@@ -75,6 +75,10 @@ impl KeepSetup<'_> {
         let lock = self.heart.keep_locks.of(self.process.subject.application_id);
         let _guard = self.unless_cancelled(lock.lock()).await?;
 
+        let directory = self.process.directory.clone();
+        let paths = self.keep.paths.clone();
+        blocking(move || KeepRecord::check_nothing_unsaved(&directory, &paths)).await?;
+
         let store = self.data().join(&self.keep.directory);
         let instances = self.heart.directories.instances();
         let store_path = store.clone();

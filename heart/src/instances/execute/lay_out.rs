@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::Executor;
 use crate::crash_point::CrashPoint;
 use crate::failure::{failure, failure_of};
+use crate::instances::keep::record::KeepRecord;
 use crate::instances::local::Event;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::fetch::Lease;
@@ -80,6 +81,8 @@ struct LayoutTask {
 impl LayoutTask {
     fn run(&self) -> Result<(), Failure> {
         std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
+        // Without the record, the kept files cannot be saved, so they must not be deleted.
+        KeepRecord::read(&self.directory).map_err(disk)?;
         if let Err(error) = crate::instances::keep::save_replaced(&self.directory) {
             // The files may be damaged, which is why the instance is laid out again.
             tracing::warn!(instance = %self.assigned.id, %error, "could not save the kept files of an instance");

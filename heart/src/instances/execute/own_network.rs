@@ -21,6 +21,7 @@ use crate::firewall::Family;
 use crate::instances::network::{HOSTS_FILE, mount_text, name_servers, read_node_file};
 use crate::machine::listening::peer_addresses;
 use crate::process::kind::AssignedProcess;
+use crate::records;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Confined, Network, PeerListener};
 
@@ -167,8 +168,9 @@ impl Shared {
         let mut ticker = tokio::time::interval(PEER_POLL_INTERVAL);
         while cancelled.run_until_cancelled(ticker.tick()).await.is_some() {
             // While the file is missing or unreadable, the peers in the assignment apply.
-            let text = tokio::fs::read(self.directories.peers_of(instance)).await.unwrap_or_default();
-            let peers: Vec<Peer> = serde_json::from_slice(&text).unwrap_or_else(|_| network.peers.clone());
+            let file = self.directories.peers_of(instance);
+            let peers: Vec<Peer> =
+                host::blocking(move || records::read(&file)).await.unwrap_or_else(|_| network.peers.clone());
 
             let is_awaited = |name: &&String| network.after.iter().any(|awaited| awaited.as_str() == *name);
             let unready_peers = peers.iter().filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());

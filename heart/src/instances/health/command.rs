@@ -12,6 +12,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::process::ending::describe;
 use crate::process::runs::{self, Runs};
 use crate::process::shim::{Ending, ExitRecord, Secrets, Specification, Streams};
+use crate::records;
 
 /// The size of the pipe for the output, which is read at the end. Checks with `curl` print a whole page.
 const OUTPUT_MAX_BYTES: usize = 1 << 20;
@@ -61,7 +62,10 @@ impl CommandProbe {
             return Err(CommandFailure { ending: "did not end in time".to_owned(), output: Vec::new() });
         }
 
-        let ending = ExitRecord::read(&self.directory.health_run()).ok().flatten().map(|record| record.ending);
+        let ending = records::read_with(&self.directory.health_run(), ExitRecord::read)
+            .ok()
+            .flatten()
+            .map(|record| record.ending);
         if ending == Some(Ending::Exited { code: 0 }) {
             return Ok(());
         }

@@ -39,8 +39,10 @@ const KEY_FORMATS: [&str; 8] = ["txt", "pem", "pub", "json", "xml", "bin", "dat"
 
 /// The kept paths that are still empty, each with a path of the same name that a running instance has created. Blocks.
 pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, String> {
-    // The result is only advice, so a damaged record gives none.
-    let record = KeepRecord::read(directory).unwrap_or_default();
+    let Ok(record) = KeepRecord::read(directory) else {
+        // The damage is logged, and the result is only advice.
+        return BTreeMap::new();
+    };
     let empty_paths = record.empty_paths();
     if empty_paths.is_empty() {
         return BTreeMap::new();

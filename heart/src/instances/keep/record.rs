@@ -19,6 +19,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::directories::WorkDirectory;
+use crate::records;
 use crate::sandbox::{KeptMounts, descriptor_path, open_below};
 
 /// The endings of the files that belong to an SQLite database.
@@ -53,17 +54,39 @@ fn lock_records() -> MutexGuard<'static, ()> {
 }
 
 impl KeepRecord {
-    /// Reads the record; it is empty if there is none.
+    /// Reads the record; it is empty if there is none. Damage is logged, and is an error.
     pub(crate) fn read(directory: &WorkDirectory) -> io::Result<Self> {
-        match fs::read(directory.keep_record()) {
-            Ok(text) => {
-                let mut record: Self = serde_json::from_slice(&text)?;
+        match records::read::<Self>(&directory.keep_record()) {
+            Ok(mut record) => {
                 record.store = current_path(&record.store, directory).unwrap_or(record.store);
                 Ok(record)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error),
         }
+    }
+
+    /// True if the record exists but cannot be read.
+    pub(crate) fn is_damaged(directory: &WorkDirectory) -> bool {
+        Self::read(directory).is_err()
+    }
+
+    /// Fails if the record is damaged and the instance has its own file at one of these kept paths. That file may not
+    /// have been saved, and a start would replace it with a link. Blocks.
+    pub(crate) fn check_nothing_unsaved(directory: &WorkDirectory, paths: &[KeptPath]) -> io::Result<()> {
+        let Err(damage) = Self::read(directory) else {
+            return Ok(());
+        };
+
+        let written = File::open(directory.written())?;
+        for path in paths {
+            if regular_file(&written, path.relative())?.is_some() {
+                let file = directory.written().join(path.relative());
+                let text = format!("{damage}: make a copy of {}, then delete the record", file.display());
+                return Err(io::Error::new(damage.kind(), text));
+            }
+        }
+        Ok(())
     }
 
     fn write(&self, directory: &WorkDirectory) -> io::Result<()> {
@@ -142,6 +165,9 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
 /// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
 pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes: &[Volume]) -> io::Result<()> {
     let _guard = lock_records();
+    let paths: Vec<KeptPath> = volumes.iter().filter_map(Volume::kept_path).collect();
+    KeepRecord::check_nothing_unsaved(directory, &paths)?;
+
     let store_directory = File::open(&store)?;
     let directories = volumes
         .iter()
@@ -168,17 +194,9 @@ pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes:
 
 /// True if a restore has replaced a directory that an instance has mounted: the mount follows the old one. Blocks.
 pub(crate) fn has_stale_mounts(directory: &WorkDirectory) -> bool {
-    let record = match KeepRecord::read(directory) {
-        Ok(record) => record,
-        Err(error) => {
-            // Reporting stale mounts would restart an instance that may be healthy.
-            tracing::warn!(
-                path = %directory.keep_record().display(),
-                %error,
-                "could not read the record of kept paths: restart the instance if its files were restored"
-            );
-            return false;
-        }
+    let Ok(record) = KeepRecord::read(directory) else {
+        // The damage is logged. Reporting stale mounts would restart an instance that may be healthy.
+        return false;
     };
     File::open(&record.store).is_ok_and(|store| {
         record.directories.iter().any(|(path, inode)| inode_of_directory(&store, path) != Some(*inode))
@@ -192,7 +210,7 @@ pub(crate) fn save_replaced_of_all(instances: &Path, store: &Path) -> io::Result
     }
     for entry in fs::read_dir(instances)? {
         let directory = WorkDirectory::at(entry?.path());
-        // The damaged record of another application must not stop this application.
+        // A damaged record is only logged, because it may belong to another application.
         if KeepRecord::read(&directory).is_ok_and(|record| record.store == store) {
             save_replaced(&directory)?;
         }

@@ -24,6 +24,7 @@ use super::retained::{RECOVERY_COUNT, RetainedInstance};
 use super::written::{changes, is_one_of, strip_sidecar_suffix};
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::process::shim::{ExitRecord, ProcessRecord};
+use crate::records;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// Files that mark the directory of PostgreSQL, MySQL, MongoDB or LevelDB. A mix of two such directories is corrupt.
@@ -66,9 +67,12 @@ impl FileWriter {
         self.directory.root().file_name()?.to_str()?.parse().ok()
     }
 
+    /// True if the process is still running, or if damaged records leave that open.
     fn may_write(&self) -> bool {
         let run = self.directory.run();
-        matches!((ProcessRecord::read(&run), ExitRecord::read(&run)), (Ok(Some(_)), Ok(None)))
+        let has_not_started = matches!(records::read_with(&run, ProcessRecord::read), Ok(None));
+        let has_ended = matches!(records::read_with(&run, ExitRecord::read), Ok(Some(_)));
+        !has_not_started && !has_ended
     }
 
     /// The writer's changes at `path` that have not been carried over. Blocks.
@@ -127,6 +131,11 @@ impl Recovery {
     pub(crate) fn merge(&mut self, writers: &[FileWriter], path: &KeptPath) -> io::Result<()> {
         let mut changes_by_writer: Vec<_> = writers.iter().map(|writer| (writer, writer.changes_at(path))).collect();
         changes_by_writer.retain(|(_, entries)| !entries.is_empty());
+        for (writer, _) in &changes_by_writer {
+            // Only the record says whether these files were carried over before, and would now replace newer files.
+            KeepRecord::read(&writer.directory)?;
+        }
+
         changes_by_writer.sort_by_cached_key(|(writer, entries)| {
             let times = entries.iter().map(|(_, metadata)| metadata.modified().ok());
             let is_preferred = self.preferred.is_some() && writer.instance() == self.preferred;

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::databases::data_paths;
 use super::written::{has_data, remove_unchanged};
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::records;
 
 /// Long enough to notice missing files after a weekend or a few days off.
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -46,8 +47,7 @@ pub(super) struct RetainedInstance {
 
 impl RetainedInstance {
     pub(super) fn read(directory: &WorkDirectory) -> io::Result<Self> {
-        let text = fs::read(directory.retention_record())?;
-        Ok(serde_json::from_slice(&text)?)
+        records::read(&directory.retention_record())
     }
 }
 
@@ -77,6 +77,22 @@ pub(crate) fn retain(
 pub(crate) fn retain_release(directories: &Directories, application: ApplicationId, job: JobId) -> io::Result<()> {
     let owner = FileOwner { application, instance_type: None };
     move_to_retained(directories, &directories.build(job), &format!("release-{job}"), owner)
+}
+
+/// Moves a directory that would be deleted if its records were intact to a place where nothing expires. Blocks.
+pub(crate) fn set_aside_damaged(directories: &Directories, directory: &WorkDirectory) -> io::Result<()> {
+    create_private_directory(&directories.damaged())?;
+    let name = directory.root().file_name().unwrap_or_default().display();
+    // An instance can be laid out again under the same ID.
+    let suffix = getrandom::u32().map_err(io::Error::other)?;
+    let target = directories.damaged().join(format!("{name}-{suffix:08x}"));
+    fs::rename(directory.root(), &target)?;
+
+    tracing::error!(
+        path = %target.display(),
+        "set aside the files of a process whose record is damaged: copy what you need, then delete the directory"
+    );
+    Ok(())
 }
 
 /// The owner of retained files.
@@ -158,8 +174,8 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
         let directory = WorkDirectory::at(path);
         match RetainedInstance::read(&directory) {
             Ok(record) if !deleted.contains(&record.application) => instances.push((directory, record)),
-            // The system may be able to read the record the next time.
-            Err(error) if error.raw_os_error().is_some_and(|code| code != libc::ENOENT) => {}
+            // The owner and the age of these files are unknown, so they stay until an administrator deletes them.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {}
             Ok(_) | Err(_) => remove(&directory),
         }
     }
@@ -262,5 +278,21 @@ mod tests {
 
         assert_eq!(before, [directories.retained().join("1")]);
         assert!(!before[0].exists());
+    }
+
+    #[test]
+    fn files_with_a_damaged_record_stay_but_files_without_a_record_are_deleted() {
+        let heart = tempfile::tempdir().unwrap();
+        let directories = Directories::new(heart.path().to_owned());
+        let [damaged, incomplete] = ["1", "2"].map(|name| WorkDirectory::at(directories.retained().join(name)));
+        fs::create_dir_all(damaged.written()).unwrap();
+        fs::create_dir_all(incomplete.written()).unwrap();
+        fs::write(damaged.retention_record(), "{").unwrap();
+
+        prune(&directories, &[], 0);
+
+        assert!(damaged.written().exists());
+        assert!(records::was_reported(&damaged.retention_record()));
+        assert!(!incomplete.root().exists());
     }
 }

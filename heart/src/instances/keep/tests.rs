@@ -10,8 +10,11 @@ use super::record::KeepRecord;
 use super::recover::{FileWriter, Recovery};
 use super::retained::{retain, search};
 use super::versions::{hidden_files, written_versions};
-use super::{data_paths, new_databases, unkept_files};
+use super::{
+    data_paths, has_stale_mounts, misplaced_paths, new_databases, save_replaced, save_replaced_of_all, unkept_files,
+};
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::records::was_reported;
 
 const DATABASE: &str = "SQLite format 3\0";
 
@@ -123,7 +126,7 @@ fn only_files_that_the_release_has_changed_count_as_hidden() {
     let site = KeptPath::try_from("site".to_owned()).unwrap();
     KeepRecord::record_placed(&new, store, vec![site]).unwrap();
 
-    let hidden = hidden_files(&[old], &new);
+    let hidden = hidden_files(&[old], &new).unwrap();
 
     assert_eq!(Vec::from_iter(hidden), ["site/a.py"]);
 }
@@ -147,4 +150,62 @@ fn chosen_version_is_used_with_its_log_and_the_other_is_set_aside() {
     assert_ne!(old[0].fingerprint, new[0].fingerprint);
     assert_eq!(fs::read(recovery.files().join("a.db-wal")).unwrap(), b"1");
     assert_eq!(fs::read(recovery.set_aside().join("2/a.db-wal")).unwrap(), b"2");
+}
+
+/// An instance that has written `a.db`, and whose record of kept paths is damaged.
+fn damaged_instance(root: &Path) -> WorkDirectory {
+    let directory = instance(&root.join("1"), &[("main.py", "x")], &[("a.db", DATABASE)]);
+    fs::write(directory.keep_record(), "{").unwrap();
+    directory
+}
+
+fn kept(path: &str) -> KeptPath {
+    KeptPath::try_from(path.to_owned()).unwrap()
+}
+
+#[test]
+fn every_reader_reports_a_damaged_record_and_changes_nothing() {
+    let readers: [fn(&WorkDirectory); 6] = [
+        |directory| assert!(hidden_files(&[], directory).is_err()),
+        |directory| assert!(save_replaced(directory).is_err()),
+        |directory| assert!(misplaced_paths(directory).is_empty()),
+        |directory| assert!(!has_stale_mounts(directory)),
+        |directory| assert_eq!(new_databases(directory), ["a.db"]),
+        |directory| save_replaced_of_all(directory.root().parent().unwrap(), Path::new("/absent")).unwrap(),
+    ];
+
+    for (index, reader) in readers.into_iter().enumerate() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = damaged_instance(root.path());
+
+        reader(&directory);
+
+        assert!(was_reported(&directory.keep_record()), "reader {index}");
+        assert_eq!(fs::read(directory.keep_record()).unwrap(), b"{");
+        assert!(directory.written().join("a.db").exists());
+    }
+}
+
+#[test]
+fn damaged_record_prevents_a_start_only_if_a_file_would_be_lost() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = damaged_instance(root.path());
+
+    let check = |path| KeepRecord::check_nothing_unsaved(&directory, &[kept(path)]);
+
+    assert!(check("b.db").is_ok());
+    assert!(check("a.db").unwrap_err().to_string().contains("a.db, then delete the record"));
+}
+
+#[test]
+fn files_of_an_instance_with_a_damaged_record_are_not_carried_over() {
+    let root = tempfile::tempdir().unwrap();
+    let writers = [FileWriter { directory: damaged_instance(root.path()), instance_type: None, is_current: false }];
+    let mut recovery = Recovery::begin(&root.path().join("store"), None).unwrap();
+
+    recovery.merge(&writers, &kept("uploads")).unwrap();
+    let error = recovery.merge(&writers, &kept("a.db")).unwrap_err();
+
+    assert!(error.to_string().contains("keep.json"), "{error}");
+    assert!(!recovery.result().exists());
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -51,12 +51,11 @@ pub(crate) fn written_versions(writer: &FileWriter, path: &KeptPath) -> Vec<File
 }
 
 /// The files at kept paths that the release of `new` has added or changed, and that differ from the kept ones. Blocks.
-pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> BTreeSet<String> {
+pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> io::Result<BTreeSet<String>> {
     let mut earlier_trees = Vec::from_iter(old.iter().map(WorkDirectory::tree_or_code));
     earlier_trees.retain(|tree| tree.is_dir());
     let tree = new.tree_or_code();
-    // The result is only a warning, so a damaged record gives none.
-    let record = KeepRecord::read(new).unwrap_or_default();
+    let record = KeepRecord::read(new)?;
 
     let mut hidden = BTreeSet::new();
     for kept in &record.paths {
@@ -74,7 +73,7 @@ pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> BTreeS
             }
         }
     }
-    hidden
+    Ok(hidden)
 }
 
 /// A digest of the size and the start of a file and its log; none unless it is a readable, regular file.

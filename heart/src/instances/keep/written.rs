@@ -153,24 +153,19 @@ fn modification_time(path: &Path) -> io::Result<SystemTime> {
 }
 
 /// Lists up to `limit` entries of a process outside its kept paths, as [`walk`] does.
+///
+/// If the record of kept paths is damaged, this logs the damage and lists all entries, so that no search misses data.
+/// A caller that copies or deletes entries must check the record.
 pub(super) fn list_entries(
     directory: &WorkDirectory,
     limit: usize,
     enters: impl Fn(&Path) -> bool,
 ) -> Vec<(PathBuf, Metadata)> {
-    let kept = match KeepRecord::read(directory) {
-        Ok(record) => record.paths,
-        Err(error) => {
-            // Listing too much is safer than listing nothing: an instance without data is deleted, not retained.
-            tracing::warn!(
-                path = %directory.keep_record().display(),
-                %error,
-                "could not read the record of kept paths: kept files may be reported as not kept"
-            );
-            Vec::new()
-        }
+    let Ok(record) = KeepRecord::read(directory) else {
+        return walk(&directory.written(), limit, |_| true, enters);
     };
-    let kept = BTreeSet::from_iter(kept.iter().map(KeptPath::relative));
+
+    let kept = BTreeSet::from_iter(record.paths.iter().map(KeptPath::relative));
     let is_unkept = |path: &Path| !kept.contains(&*strip_sidecar_suffix(path));
     walk(&directory.written(), limit, is_unkept, enters)
 }
@@ -281,6 +276,10 @@ pub(super) fn changes(directory: &WorkDirectory, path: &Path) -> Vec<(PathBuf, M
 
 /// Deletes the files of an instance's own copy of the package that it has not changed. Blocks.
 pub(super) fn remove_unchanged(directory: &WorkDirectory) -> io::Result<()> {
+    if KeepRecord::is_damaged(directory) {
+        return Ok(());
+    }
+
     let root = File::open(directory.written())?;
     let mut entries = list_entries(directory, usize::MAX, |_| true);
     for (path, metadata) in take_unchanged(directory, &mut entries).iter().rev() {

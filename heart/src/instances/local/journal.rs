@@ -71,13 +71,13 @@ struct Change {
 
 impl Journal {
     /// Opens or creates the journal, and reads all entries.
-    pub(crate) fn open(path: &Path) -> Result<(Self, BTreeMap<InstanceId, Entry>), Error> {
-        let (database, JournalContent { entries, unreadable }) = load(path)?;
+    pub(crate) fn open(path: &Path) -> Result<(Self, JournalContent), Error> {
+        let (database, content) = load(path)?;
         let (changes, receiver) = sync_channel(QUEUE_LENGTH);
         let writer = Writer {
             path: path.to_owned(),
             database: Some(database),
-            pending: unreadable.into_iter().map(|id| (id, None)).collect(),
+            pending: content.unreadable.iter().map(|id| (*id, None)).collect(),
             callers: Vec::new(),
         };
 
@@ -86,8 +86,8 @@ impl Journal {
             .spawn(move || writer.run(&receiver))
             .map_err(Error::Thread)?;
 
-        let journal = Self { changes: Some(changes), latest: entries.clone(), thread: Some(thread) };
-        Ok((journal, entries))
+        let journal = Self { changes: Some(changes), latest: content.entries.clone(), thread: Some(thread) };
+        Ok((journal, content))
     }
 
     /// Records the entry of an instance, if it has changed.
@@ -128,10 +128,11 @@ impl Drop for Journal {
 }
 
 /// The content of the journal when it is opened.
-struct JournalContent {
-    entries: BTreeMap<InstanceId, Entry>,
+#[derive(Debug)]
+pub(crate) struct JournalContent {
+    pub(crate) entries: BTreeMap<InstanceId, Entry>,
     /// Instances with invalid entries.
-    unreadable: Vec<InstanceId>,
+    pub(crate) unreadable: Vec<InstanceId>,
 }
 
 /// Opens or creates the database.
@@ -140,8 +141,8 @@ fn open(path: &Path) -> Result<Database, redb::Error> {
     Ok(database)
 }
 
-/// Reads everything. An invalid entry is treated as missing: its instance is removed like any other that is not in the
-/// journal, and laid out again if it is still assigned.
+/// Reads everything. An instance with an invalid entry has its files set aside, and is laid out again if it is still
+/// assigned.
 fn load(path: &Path) -> Result<(Database, JournalContent), Error> {
     let open_error = |source: redb::Error| Error::Open { path: path.to_owned(), source: Box::new(source) };
     let database = open(path).map_err(open_error)?;

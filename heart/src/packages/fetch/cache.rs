@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::Packages;
 use crate::machine::disk_usage::disk_fill;
 use crate::packages::layers;
+use crate::records;
 
 /// How many unused packages to keep for a rollback or the next instance.
 const UNUSED_MAX: usize = 16;
@@ -54,7 +55,7 @@ impl PackageMetadata {
 
     /// Reads the record from a package's directory.
     pub(crate) fn read(directory: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(directory.join(METADATA_FILE))?)?)
+        records::read(&directory.join(METADATA_FILE))
     }
 }
 
@@ -76,7 +77,7 @@ impl Packages {
 
     /// The application that a package was last laid out for. Toolchains have none.
     fn owner(&self, digest: &Digest) -> Option<ApplicationId> {
-        fs::read_to_string(self.directories.package(digest).join(OWNER_FILE)).ok()?.parse().ok().map(ApplicationId)
+        records::read(&self.directories.package(digest).join(OWNER_FILE)).ok().map(ApplicationId)
     }
 
     /// Removes packages that are not in `needed`, except the most recently used ones. Even a recently used package is

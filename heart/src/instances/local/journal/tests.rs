@@ -10,7 +10,7 @@ fn acknowledged_writes_survive_reopening() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("journal.redb");
     let mut entry = Entry::new(&samples::instance(1), "boot");
-    let (mut journal, entries) = Journal::open(&path).unwrap();
+    let (mut journal, JournalContent { entries, .. }) = Journal::open(&path).unwrap();
     assert!(entries.is_empty());
 
     journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
@@ -20,7 +20,7 @@ fn acknowledged_writes_survive_reopening() {
     journal.record(InstanceId(2), None).blocking_recv().unwrap();
     drop(journal);
 
-    let (_journal, entries) = Journal::open(&path).unwrap();
+    let (_journal, JournalContent { entries, .. }) = Journal::open(&path).unwrap();
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));
 }
 
@@ -52,7 +52,8 @@ fn invalid_entry_is_dropped_and_the_others_are_kept() {
     transaction.commit().unwrap();
     drop(database);
 
-    let (journal, entries) = Journal::open(&path).unwrap();
+    let (journal, JournalContent { entries, unreadable }) = Journal::open(&path).unwrap();
+    assert_eq!(unreadable, [InstanceId(2)]);
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));
     drop(journal);
 
@@ -80,7 +81,7 @@ async fn a_change_is_written_once_a_full_disk_has_room_again() {
     in_time.expect("there is room again").unwrap();
 
     drop(journal);
-    let (_journal, entries) = Journal::open(&disk.path().join("journal.redb")).unwrap();
+    let (_journal, JournalContent { entries, .. }) = Journal::open(&disk.path().join("journal.redb")).unwrap();
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));
 }
 
