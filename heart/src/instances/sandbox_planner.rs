@@ -22,16 +22,14 @@ use crate::config::{self, Config, HostDirectory};
 use crate::failure::failure;
 use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
 use crate::machine::processes::ProcessIdentity;
-use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
+use crate::process::shim::{LogLimits, Secrets, SpawnError, Spawner, Specification, Started};
+use crate::records;
 use crate::sandbox::build::NEW_ROOT;
 use crate::sandbox::group::Groups;
 use crate::sandbox::{Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota};
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
 const TEMPORARY_DIRECTORIES: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
-
-/// `ENOSPC`, the error number for a full disk.
-const NO_SPACE: i32 = 28;
 
 /// A program that does nothing.
 const NO_OP_PROGRAM: &str = "true";
@@ -92,7 +90,7 @@ pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
     if planner.files == assignment::Files::Shared {
         return Err(planner.limitations.join("; "));
     }
-    planner.sample_sandbox().map_err(|error| error.to_string())?
+    planner.sample_sandbox().map_err(|error| host::error_chain(&error))
 }
 
 /// The reason why there are no sandboxes for ordinary users of Ubuntu 24.04 and later.
@@ -121,6 +119,33 @@ impl ProbeRecord {
     fn of(files: assignment::Files) -> io::Result<Self> {
         let boot_id = ProcessIdentity::current()?.boot_id;
         Ok(Self { boot_id, files })
+    }
+}
+
+/// Why the test of a sandbox failed.
+#[derive(Debug, thiserror::Error)]
+enum ProbeError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Plan(String),
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+    /// The shim could not start the program, and sent this message.
+    #[error("{0}")]
+    Start(String),
+}
+
+impl ProbeError {
+    fn is_disk_full(&self) -> bool {
+        match self {
+            Self::Io(source) | Self::Spawn(SpawnError::Execute { source, .. } | SpawnError::Request(source)) => {
+                source.kind() == io::ErrorKind::StorageFull
+            }
+            // The shim's response has no error number, only the system's text for it.
+            Self::Start(message) => message.contains(&io::Error::from_raw_os_error(libc::ENOSPC).to_string()),
+            Self::Plan(_) | Self::Spawn(_) => false,
+        }
     }
 }
 
@@ -160,7 +185,7 @@ impl NodeProbe<'_> {
                     planner.limitations.extend(reasons.into_iter().map(limitation));
                     return Ok(planner);
                 }
-                Err(reason) => reasons.push(reason),
+                Err(error) => reasons.push(host::error_chain(&error)),
             }
         }
 
@@ -188,26 +213,26 @@ impl NodeProbe<'_> {
     /// If the test succeeded before in this boot, sandboxes still work: the failure is temporary, and must not cost
     /// instances their sandboxes. A full disk says nothing about what the machine can do, so then a success from an
     /// earlier boot is enough too.
-    fn probe(&self, planner: &SandboxPlanner) -> Result<(), String> {
+    fn probe(&self, planner: &SandboxPlanner) -> Result<(), ProbeError> {
         let directory = planner.directories.sandbox_probe();
         let record_path = planner.directories.probe_record();
-        let record = ProbeRecord::of(planner.files).map_err(|error| error.to_string())?;
+        let record = ProbeRecord::of(planner.files)?;
 
-        let result = self.run_in(planner).unwrap_or_else(|error| Err(error.to_string()));
+        let result = self.run_in(planner);
         if let Err(error) = remove_if_present(directory.root()) {
             tracing::warn!(%error, "could not remove the files of the sandbox test");
         }
 
-        let stored = fs::read(&record_path).ok().and_then(|text| serde_json::from_slice::<ProbeRecord>(&text).ok());
-        let has_worked_before = |reason: &str| {
-            let is_disk_full = reason.contains(&io::Error::from_raw_os_error(NO_SPACE).to_string());
+        let stored = records::read::<ProbeRecord>(&record_path).ok();
+        let has_worked_before = |error: &ProbeError| {
+            let is_disk_full = error.is_disk_full();
             stored.as_ref().is_some_and(|stored| stored == &record || (stored.files == record.files && is_disk_full))
         };
 
         match result {
-            Err(reason) if has_worked_before(&reason) => {
+            Err(error) if has_worked_before(&error) => {
                 tracing::warn!(
-                    reason,
+                    reason = host::error_chain(&error),
                     "could not test the sandbox: using sandboxes anyway, because an earlier test succeeded"
                 );
                 Ok(())
@@ -223,12 +248,9 @@ impl NodeProbe<'_> {
         }
     }
 
-    fn run_in(&self, planner: &SandboxPlanner) -> io::Result<Result<(), String>> {
+    fn run_in(&self, planner: &SandboxPlanner) -> Result<(), ProbeError> {
         let directory = planner.directories.sandbox_probe();
-        let sandbox = match planner.sample_sandbox()? {
-            Ok(sandbox) => sandbox,
-            Err(reason) => return Ok(Err(reason)),
-        };
+        let sandbox = planner.sample_sandbox()?;
 
         let specification = Specification {
             instance: InstanceId(0),
@@ -246,15 +268,14 @@ impl NodeProbe<'_> {
         };
 
         let request = specification.write(&directory.run())?;
-        match self.spawner.spawn(&request) {
-            Ok(Started::Running(record)) => {
+        match self.spawner.spawn(&request)? {
+            Started::Running(record) => {
                 if let Some(shim) = record.shim.open_pidfd()? {
-                    poll(&mut [PollFd::new(&shim, PollFlags::IN)], None)?;
+                    poll(&mut [PollFd::new(&shim, PollFlags::IN)], None).map_err(io::Error::from)?;
                 }
-                Ok(Ok(()))
+                Ok(())
             }
-            Ok(Started::Failed { message }) => Ok(Err(message)),
-            Err(error) => Ok(Err(host::error_chain(&error))),
+            Started::Failed { message } => Err(ProbeError::Start(message)),
         }
     }
 }
@@ -299,8 +320,8 @@ impl SandboxPlanner {
         self.groups = Some(groups);
     }
 
-    /// A sandbox of no application, with every feature of an ordinary one. The inner error is a sentence for people.
-    fn sample_sandbox(&self) -> io::Result<Result<Sandbox, String>> {
+    /// A sandbox of no application, with every feature of an ordinary one.
+    fn sample_sandbox(&self) -> Result<Sandbox, ProbeError> {
         let directory = self.directories.sandbox_probe();
         remove_if_present(directory.root())?;
         fs::create_dir_all(self.directories.root().join(NEW_ROOT))?;
@@ -322,7 +343,7 @@ impl SandboxPlanner {
             filters_calls: false,
             mounts: Vec::new(),
         };
-        Ok(self.plan(inputs).map_err(|failure| failure.message))
+        self.plan(inputs).map_err(|failure| ProbeError::Plan(failure.message))
     }
 
     /// How this node isolates applications, for the cluster.
