@@ -19,6 +19,7 @@ mod redis;
 mod renewal;
 mod servers;
 mod shared_directory;
+mod term_proposer;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -346,6 +347,11 @@ fn request_for(
         sealer: Arc::clone(sealer),
         programs: Arc::clone(&context.programs),
     })
+}
+
+async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "its server does not answer in time");
+    tokio::time::timeout(TIMEOUT, action).await.map_err(timed_out)?
 }
 
 #[cfg(test)]

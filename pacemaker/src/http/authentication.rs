@@ -378,3 +378,14 @@ fn method_name(method: &http::Method) -> &'static str {
         _ => "OTHER",
     }
 }
+
+/// Adds the name of the application that is in the way to a failure, if the caller may see that application.
+pub(super) fn name_other_application(mut failure: Failure, caller: &Caller, state: &pacemaker_core::State) -> Failure {
+    if let Some(scope) = failure.take_other_application().map(Scope::Application)
+        && caller.has_role(state, UserRole::Viewer, scope)
+        && let (Some(workspace), Some(name)) = state.scope_names(scope)
+    {
+        return failure.with_advice(&format!("(the other application is `{name}` in workspace `{workspace}`)"));
+    }
+    failure
+}

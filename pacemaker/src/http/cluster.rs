@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::get;
 use common::api::cluster::{
-    DOCUMENT, FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
+    FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
 };
 use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
@@ -17,12 +17,11 @@ use pacemaker_raft::ProposeError;
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::{Api, openapi, peer};
+use crate::http::{Api, peer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         raw_route(&READY, get(ready)),
-        raw_route(&DOCUMENT, get(openapi::document)),
         raw_route(&PEER, get(peer::connect)),
         typed_route(&VIEW, view),
         typed_route(&PROTOCOL, protocol),

@@ -15,15 +15,13 @@ use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, values_of};
 use common::protocol::Feature;
 use common::rights::UserRole;
-use common::secret::Secret;
-use common::settings::VariableName;
 use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::{Operation, read_manifest};
-use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::applications::Version;
 use pacemaker_core::records::definitions::{DataSource, Definition};
-use pacemaker_core::records::settings::{Sealed, Value};
+use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
 
 use super::authentication::Caller;
@@ -32,6 +30,8 @@ use super::deployments::{cron_key, job_started, may_deploy};
 use super::endpoint::{Call, Route, typed_route};
 use super::error::{ApiResult, Failure};
 use super::extract::IdempotencyKey;
+use super::scopes::find_application;
+use super::values::{invalid, seal};
 use super::{Api, images, keep};
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -45,25 +45,6 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&UNDELETE, undelete),
         typed_route(&SET_PREVIEWS, set_previews),
     ]
-}
-
-pub(super) fn invalid(reason: impl Into<String>) -> Failure {
-    Failure::unprocessable("invalid", "A value is not allowed.", reason)
-}
-
-/// Seals the value of a variable.
-pub(super) fn seal(api: &Api, name: &VariableName, value: &Secret) -> ApiResult<Sealed> {
-    if !super::settings::is_valid_value(value.reveal()) {
-        return Err(super::settings::invalid_value(name));
-    }
-    Ok(api.context.sealer.seal(name.as_str(), value.reveal()))
-}
-
-/// An application and its workspace.
-pub(super) fn find(state: &State, id: ApplicationId) -> ApiResult<(&Application, WorkspaceStub)> {
-    let application = state.applications().get(&id);
-    let (workspace, _) = state.scope_names(Scope::Application(id));
-    application.zip(workspace).ok_or_else(|| super::users::unknown_scope(None, Some(id)))
 }
 
 /// Derives a command from the newest state, and proposes it.
@@ -98,7 +79,7 @@ pub(super) fn to_response(outcome: &Outcome) -> Defined {
 
 async fn values(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Overrides> {
     api.read(|state| {
-        let (application, _) = find(state, call.path)?;
+        let (application, _) = find_application(state, call.path)?;
         let version = application.current_or_newest();
         Ok(version
             .iter()
@@ -110,7 +91,7 @@ async fn values(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Overrides
 
 async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> ApiResult<Defined> {
     let derive = |state: &State| {
-        let (application, workspace) = find(state, call.path)?;
+        let (application, workspace) = find_application(state, call.path)?;
         let mut wanted = state.definition_of(application);
         // After a failed first deployment, the values must fit the manifest that is tried again.
         wanted.code = application.current_or_newest().map(Version::code);
@@ -182,7 +163,7 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
 
 /// The command that runs the code of a release with the current settings.
 fn define_from_release(state: &State, id: ApplicationId, release: &Version) -> ApiResult<Define> {
-    let (application, workspace) = find(state, id)?;
+    let (application, workspace) = find_application(state, id)?;
     let mut wanted = state.definition_of(application);
     wanted.code = Some(release.code());
     Ok(state.define(&workspace, &application.name, wanted, Operation::Reuse(release.number))?)
@@ -190,7 +171,7 @@ fn define_from_release(state: &State, id: ApplicationId, release: &Version) -> A
 
 async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRollback>) -> ApiResult<JobStarted> {
     let derive = |state: &State| {
-        let (application, _) = find(state, call.path)?;
+        let (application, _) = find_application(state, call.path)?;
         let release = match call.body.release {
             Some(number) => application.versions.get(&number),
             None => application.previous_code(),
@@ -266,7 +247,7 @@ async fn set_stopped(api: &Api, key: IdempotencyKey, change: SetStopped) -> ApiR
 
 async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishRequest>) -> ApiResult<JobStarted> {
     let derive = |state: &State| {
-        let (original, _) = find(state, call.path)?;
+        let (original, _) = find_application(state, call.path)?;
         let target = &call.body.workspace;
         may_deploy(state, &call.caller, target, &original.name)?;
         if original.current.is_none() || original.serves.is_some() {
@@ -292,7 +273,7 @@ async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequ
 
 async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PreviewsRequest>) -> ApiResult<Defined> {
     let derive = |state: &State| {
-        let (application, workspace) = find(state, call.path)?;
+        let (application, workspace) = find_application(state, call.path)?;
         let mut wanted = state.definition_of(application);
 
         let previews = &mut wanted.previews;

@@ -33,8 +33,9 @@ use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
+use crate::http::scopes::find_application;
 use crate::http::workspaces::unexpected_outcome;
-use crate::http::{Api, definitions, images, packages};
+use crate::http::{Api, images, packages};
 
 /// The most attempts to derive and propose a deployment. Concurrent changes, such as the autoscaler's, can make a
 /// derived deployment stale.
@@ -80,7 +81,7 @@ pub(crate) async fn rebuild(
     let submission = Submission {
         id: request::id_of(&("rebuild", application, &body))?,
         content: DeployedSource { package: None, ..current_content(&api, application)? },
-        workspace: api.read(|state| definitions::find(state, application).map(|(_, workspace)| workspace))?,
+        workspace: api.read(|state| find_application(state, application).map(|(_, workspace)| workspace))?,
         options: DeploymentOptions {
             source: if body.pull { CodeSource::Pull } else { CodeSource::Rebuild },
             promote: body.promote,

@@ -15,10 +15,11 @@ use pacemaker_core::records::users::Scope;
 
 use super::Api;
 use super::authentication::Caller;
-use super::definitions::{check_scrub, invalid, propose, to_response};
+use super::definitions::{check_scrub, propose, to_response};
 use super::deployments::may_deploy;
 use super::endpoint::{Call, Route, typed_route};
 use super::error::ApiResult;
+use super::values::invalid;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed_route(&EXPORT, export), typed_route(&APPLY, apply)]

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::http::Api;
-use crate::http::authentication::{Caller, ClientAddress};
+use crate::http::authentication::{Caller, ClientAddress, name_other_application};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{IdempotencyKey, Json, Path, Query};
 
@@ -255,7 +255,7 @@ fn serve(method: Method, status: u16, handler: ErasedHandler) -> MethodRouter<Ar
         let outcome = handler(Arc::clone(&api), request).await;
         let mut response = match outcome {
             Ok(response) => response,
-            Err(failure) => return Err(api.read(|state| failure.for_caller(&caller, state))),
+            Err(failure) => return Err(api.read(|state| name_other_application(failure, &caller, state))),
         };
         *response.status_mut() = status;
         Ok::<Response, Failure>(response)

@@ -4,16 +4,11 @@ use axum::response::{IntoResponse, Response};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::id::ApplicationId;
 use common::manifest::Fault;
-use common::rights::UserRole;
 use host::error_chain;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
-use pacemaker_core::records::users::Scope;
 use pacemaker_raft::ProposeError;
-
-use crate::http::authentication::Caller;
 
 /// An error answer.
 #[derive(Debug)]
@@ -37,16 +32,9 @@ impl Failure {
         }
     }
 
-    /// Names the application that is in the way, if the caller may see it.
-    pub(crate) fn for_caller(mut self, caller: &Caller, state: &State) -> Self {
-        if let Some(scope) = self.other.take().map(Scope::Application)
-            && caller.has_role(state, UserRole::Viewer, scope)
-            && let (Some(workspace), Some(name)) = state.scope_names(scope)
-        {
-            let detail = &mut self.problem.detail;
-            detail.push_str(&format!(" (the other application is `{name}` in workspace `{workspace}`)"));
-        }
-        self
+    /// Removes and returns the application that is in the way.
+    pub(crate) fn take_other_application(&mut self) -> Option<ApplicationId> {
+        self.other.take()
     }
 
     /// True if the state has changed since a command was derived from it.

@@ -18,6 +18,8 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::command::{AbortJob, Command, SetFindings};
 use pacemaker_core::records::users::Scope;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::consensus::peer_requests::{FORWARDED_HEADER, LOG_LENGTH};
@@ -26,7 +28,6 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, Raw, list_length};
-use crate::http::replicas::{CopyQuery, PutQuery};
 use crate::http::watch::watch;
 use crate::storage::blobs::{AppendError, Chunk, ForwardOutcome, ShareError};
 
@@ -336,4 +337,24 @@ fn job_not_found(job: JobId) -> Failure {
         "job_not_found",
         format!("There is no job {job}, or it was too old to keep; `pm job list` lists all jobs."),
     )
+}
+
+/// The part of a copy to read.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct CopyQuery {
+    /// The byte offset to begin at.
+    #[serde(default)]
+    pub(crate) after: u64,
+    /// `true`: only if this pacemaker is the leader, and has the whole log.
+    #[serde(default)]
+    pub(crate) completed: bool,
+}
+
+/// Where the leader writes in a follower's copy.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct PutQuery {
+    /// The byte offset at which the body begins.
+    pub(crate) offset: u64,
+    /// The term of the leader that writes.
+    pub(crate) term: u64,
 }

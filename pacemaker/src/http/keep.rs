@@ -26,6 +26,7 @@ use crate::http::compatibility::protocol_of;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::scopes::find_application;
 
 /// Enough for a heart to list some hundred thousand files, and shorter than clients wait.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +94,7 @@ async fn examine_files(
     paths: &mut [KeptPath],
 ) -> ApiResult<Option<NodeId>> {
     let (nodes, running_nodes, kept_paths) = api.read(|state| {
-        let (application, _) = super::definitions::find(state, call.path)?;
+        let (application, _) = find_application(state, call.path)?;
         let mut nodes = Vec::from_iter(state.nodes().iter().map(|node| node.id));
         nodes.retain(|node| !application.has_files || application.data_node == Some(*node));
         nodes.retain(|node| !state.is_silent(*node));

@@ -5,9 +5,6 @@
 mod parameters;
 mod schemas;
 
-use std::sync::LazyLock;
-
-use axum::Json;
 use common::api::comparison::{DryRun, dry_run_path};
 use common::api::{Access, PROBLEM_CONTENT_TYPE, Problem, STALE};
 use common::rights::UserRole;
@@ -19,19 +16,11 @@ use serde_json::{Map, Value, json};
 use crate::http::endpoint::{BodyShape, EndpointDeclaration, ResponseSpec, Route};
 use crate::http::openapi::parameters::{canonical_name, describe_header, parameters};
 
-use crate::http::table::endpoints;
-
-static DOCUMENT: LazyLock<Value> = LazyLock::new(build);
-
 /// The description that applies to all operations, in CommonMark.
 const DESCRIPTION: &str = include_str!("openapi/description.md");
 
-/// [`DOCUMENT`](common::api::cluster::DOCUMENT).
-pub(crate) async fn document() -> Json<&'static Value> {
-    Json(&DOCUMENT)
-}
-
-fn build() -> Value {
+/// The document that describes these routes.
+pub(super) fn build(routes: Vec<Route>) -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into())
         .with_transform(RecursiveTransform(schemas::simplify));
@@ -39,7 +28,7 @@ fn build() -> Value {
     let problem = generator.subschema_for::<Problem>();
 
     let mut paths = Map::new();
-    for Route { declared: endpoint, .. } in endpoints() {
+    for Route { declared: endpoint, .. } in routes {
         let operation = describe_operation(&endpoint, &mut generator);
         let methods = paths.entry(endpoint.path).or_insert_with(|| Value::Object(Map::new()));
         if let Value::Object(methods) = methods {

@@ -9,13 +9,12 @@ use common::api::{Access, Endpoint, Json, NoQuery, Octets, RequestHeader, Text};
 use common::digest::Digest;
 use common::id::{JobId, RunId};
 use common::node::Role;
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use crate::consensus::peer_requests::{
     REPLICA_CRON_LOG, REPLICA_JOB_LOG, REPLICA_LOG_SEARCH, REPLICA_PACKAGE, REPLICA_PACKAGES,
 };
 use crate::http::endpoint::{Route, raw_route};
+use crate::http::jobs::{CopyQuery, PutQuery};
 use crate::http::{crons, jobs, log_search, packages};
 
 const PACEMAKERS_ONLY: Access = Access::Roles(&[Role::Pacemaker]);
@@ -76,26 +75,6 @@ const LOG_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> = Endpoint::p
 )
 .access(PACEMAKERS_ONLY)
 .long_running();
-
-/// The part of a copy to read.
-#[derive(Debug, Deserialize, JsonSchema)]
-pub(crate) struct CopyQuery {
-    /// The byte offset to begin at.
-    #[serde(default)]
-    pub(crate) after: u64,
-    /// `true`: only if this pacemaker is the leader, and has the whole log.
-    #[serde(default)]
-    pub(crate) completed: bool,
-}
-
-/// Where the leader writes in a follower's copy.
-#[derive(Debug, Deserialize, JsonSchema)]
-pub(crate) struct PutQuery {
-    /// The byte offset at which the body begins.
-    pub(crate) offset: u64,
-    /// The term of the leader that writes.
-    pub(crate) term: u64,
-}
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

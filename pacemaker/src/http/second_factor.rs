@@ -19,7 +19,7 @@ use crate::http::Api;
 use crate::http::account::session_of;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::sessions::check_password;
+use crate::http::passwords::check_password;
 
 /// The name under which keys are sealed.
 const KEY_SEAL_NAME: &str = "PM_SECOND_FACTOR";

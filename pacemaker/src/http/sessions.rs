@@ -30,6 +30,7 @@ use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::passwords::check_password;
 use crate::http::second_factor::check_code;
 
 /// How long a login with a password is valid.
@@ -130,30 +131,6 @@ fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
         let session = state.users().sessions.get(hash.as_str())?;
         Some(SessionView { person: session.person.clone(), expires: session.expires })
     })
-}
-
-/// Returns the hash of the user's password if this is the right one, and counts a wrong one as a guess.
-pub(super) async fn check_password(
-    api: &Api,
-    user: &UserName,
-    password: &Secret,
-    address: Option<IpAddr>,
-) -> ApiResult<Option<Secret>> {
-    api.logins.guesses.take(user, address)?;
-
-    let stored_hash = api.read(|state| state.users().persons.get(user)?.password.clone());
-    let is_valid = api
-        .logins
-        .passwords
-        .verify(password, stored_hash.as_ref())
-        .await
-        .map_err(|error| Failure::internal("comparing a password", &error))?;
-    if !is_valid {
-        return Ok(None);
-    }
-
-    api.logins.guesses.refund(user, address);
-    Ok(stored_hash)
 }
 
 async fn with_password(

@@ -14,7 +14,7 @@ use common::credentials::references;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
 use common::secret::{Secret, is_secret_name};
-use common::settings::{VALUE_MAX_BYTES, VariableName};
+use common::settings::VariableName;
 use common::suggestions::{GENERATION, PLAN, RULES};
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
@@ -23,12 +23,13 @@ use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::releases::SealedVariables;
 
-use super::users::unknown_scope;
+use super::values::{invalid_value, is_valid_value};
 use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
+use crate::http::scopes::unknown_scope;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -314,16 +315,4 @@ fn known_secrets(
             .map(|setting| (setting.instance_type.cloned(), setting.name.clone()))
             .collect()
     })
-}
-
-pub(super) fn invalid_value(name: &VariableName) -> Failure {
-    Failure::unprocessable(
-        "invalid",
-        "A value is not allowed.",
-        format!("`{name}` has more than {VALUE_MAX_BYTES} bytes, or contains NUL, which no variable can have."),
-    )
-}
-
-pub(super) fn is_valid_value(value: &str) -> bool {
-    value.len() <= VALUE_MAX_BYTES && !value.contains('\0')
 }

@@ -1,18 +1,26 @@
 //! Every endpoint, once: one line for each resource.
 
+use std::sync::LazyLock;
+
+use axum::Json;
+use axum::routing::get;
+use common::api::cluster::DOCUMENT;
+use serde_json::Value;
+
 use super::{definitions, documents, users};
-use crate::http::endpoint::Route;
+use crate::http::endpoint::{Route, raw_route};
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster, cluster_backups, crons, disks,
     dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains, log_search, moves, network, nodes,
-    notifications, offers, packages, protection, recovery, registries, replicas, reports, repositories, routes, rules,
-    runs, runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades,
-    usage, user_tokens, why, workspaces,
+    notifications, offers, openapi, packages, protection, recovery, registries, replicas, reports, repositories,
+    routes, rules, runs, runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens,
+    upgrades, usage, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
 pub(crate) fn endpoints() -> Vec<Route> {
     let resources = [
+        document_endpoints,
         cluster::endpoints,
         cluster_backups::endpoints,
         workspaces::endpoints,
@@ -69,6 +77,16 @@ pub(crate) fn endpoints() -> Vec<Route> {
         replicas::endpoints,
     ];
     resources.into_iter().flat_map(|endpoints| endpoints()).collect()
+}
+
+/// The endpoint of the OpenAPI document, which describes this table.
+fn document_endpoints() -> Vec<Route> {
+    vec![raw_route(&DOCUMENT, get(document))]
+}
+
+async fn document() -> Json<&'static Value> {
+    static OPENAPI: LazyLock<Value> = LazyLock::new(|| openapi::build(endpoints()));
+    Json(&OPENAPI)
 }
 
 #[cfg(test)]

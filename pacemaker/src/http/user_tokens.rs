@@ -13,11 +13,12 @@ use pacemaker_core::command::{self, Command, RevokeToken};
 use pacemaker_core::records::users::{AccessToken, Scope};
 use pacemaker_core::users::{ADMINISTRATOR, TokenList};
 
-use super::users::{scope, unknown_scope};
+use super::users::scope;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::scopes::unknown_scope;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed_route(&LIST, list), typed_route(&CREATE, create), typed_route(&REVOKE, revoke)]

@@ -19,6 +19,7 @@ use pacemaker_core::users::Grantee;
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::scopes::unknown_scope;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -95,17 +96,6 @@ pub(crate) fn scope(
         }
     };
     scope.ok_or_else(|| unknown_scope(workspace, application))
-}
-
-/// The failure for a workspace or an application that does not exist, or that the caller may not know of.
-pub(crate) fn unknown_scope(workspace: Option<&WorkspaceStub>, application: Option<ApplicationId>) -> Failure {
-    if let Some(stub) = workspace {
-        let text = format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
-        return Failure::not_found("workspace_not_found", text);
-    }
-    let id = application.unwrap_or_default();
-    let text = format!("There is no application {id}; `pm status` lists all.");
-    Failure::not_found("application_not_found", text)
 }
 
 pub(super) fn invalid(reason: impl Into<String>) -> Failure {

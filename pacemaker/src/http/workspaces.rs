@@ -87,7 +87,7 @@ async fn change(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceChang
     let mut change = call.body;
     for (name, value) in &mut change.secrets {
         if let Some(value) = value {
-            *value = Secret::new(super::definitions::seal(&api, name, value)?.0);
+            *value = Secret::new(super::values::seal(&api, name, value)?.0);
         }
     }
 

@@ -15,15 +15,17 @@ use common::credentials;
 use common::id::{ApplicationId, Generation, JobId, ServiceName};
 use host::Backoff;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, Outcome, RecordServices, Rejection};
+use pacemaker_core::command::{Command, RecordServices};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, ServiceWork, Source};
-use pacemaker_raft::{ProposeError, Proposer};
+use pacemaker_raft::Proposer;
 use serde_json::{Map, Value};
 
-use super::cleanup::BACKOFF;
+use super::cleanup::{BACKOFF, clean_up};
+use super::renewal::renew;
 use super::servers::ManagedService;
-use super::{ServiceRequest, TIMEOUT, provider};
+use super::term_proposer::TermProposer;
+use super::{ServiceRequest, provider, with_timeout};
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -39,10 +41,10 @@ const PUBLIC_CREDENTIALS: [&str; 9] =
 /// The duty to provide services; clones share the logs.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceDuty {
-    pub(super) context: ClusterContext,
+    context: ClusterContext,
     /// Users who wait for a job can read here why it waits.
     logs: JobLogs,
-    pub(super) proposer: TermProposer,
+    proposer: TermProposer,
     /// Changes of the state have been handled up to this generation.
     handled: Generation,
 }
@@ -110,8 +112,8 @@ impl Duty for ServiceDuty {
     async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
             ServiceTask::Job(work, logged) => self.complete_job(work, logged).await,
-            ServiceTask::Cleanup(cleanup, backoff) => self.clean_up(cleanup, backoff).await,
-            ServiceTask::Renewal(application) => self.renew(*application).await,
+            ServiceTask::Cleanup(cleanup, backoff) => clean_up(&self.context, &self.proposer, cleanup, backoff).await,
+            ServiceTask::Renewal(application) => renew(&self.context, &self.proposer, *application).await,
         }
     }
 }
@@ -326,19 +328,6 @@ impl ServiceDuty {
     }
 }
 
-/// Proposes commands only while this pacemaker leads in this term.
-#[derive(Clone, Debug)]
-pub(super) struct TermProposer {
-    proposer: Proposer,
-    term: u64,
-}
-
-impl TermProposer {
-    pub(super) async fn propose(&self, command: Command) -> Result<Result<Outcome, Rejection>, ProposeError> {
-        self.proposer.propose_as_leader(self.term, command).await
-    }
-}
-
 /// Notices about variables of services that refer to unknown credentials. Such a reference is probably a typing
 /// mistake, and reaches processes unchanged.
 fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> Vec<String> {
@@ -366,11 +355,6 @@ fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> 
     }
 
     lines
-}
-
-pub(super) async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "its server does not answer in time");
-    tokio::time::timeout(TIMEOUT, action).await.map_err(timed_out)?
 }
 
 /// A copy of another application's credentials. It marks hand-written credentials, because an application's own

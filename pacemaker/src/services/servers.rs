@@ -16,7 +16,7 @@ use pacemaker_core::services::ServerState;
 use pacemaker_raft::Replica;
 
 use super::mongodb;
-use super::providing::TermProposer;
+use super::term_proposer::TermProposer;
 use crate::auth::sealing::{OFFER_SEAL_NAME, Sealer};
 
 /// The name under which the password is sealed.

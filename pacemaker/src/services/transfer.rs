@@ -18,8 +18,7 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
-use super::providing::with_timeout;
-use super::{Provider, ServiceRequest, WalReader, provider, request_for};
+use super::{Provider, ServiceRequest, WalReader, provider, request_for, with_timeout};
 use crate::context::ClusterContext;
 
 /// The buffer between a thread and the reader of its output.

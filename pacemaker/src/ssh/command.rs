@@ -4,14 +4,23 @@ use std::sync::Arc;
 
 use common::api::runs::{RunEnd, Terminal, TerminalSize};
 use common::frames::{FrameKind, frame};
+use common::secret::Secret;
+use common::user::UserName;
 use futures_util::{Stream, stream};
+use pacemaker_core::users::Rights;
 use russh::server::Msg;
 use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Error};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::connection::SshUser;
 use super::{COMMANDS_PER_USER_MAX, SshServer};
 use crate::nodes::task::{RunningTask, SessionRequest, SessionUser, TaskEvent};
+
+/// The user of a connection.
+pub(super) struct SshUser {
+    pub(super) name: UserName,
+    pub(super) token: Secret,
+    pub(super) rights: Rights,
+}
 
 /// SSH's number for standard error.
 const STDERR: u32 = 1;

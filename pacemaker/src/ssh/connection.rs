@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::launch::quoted;
 use common::secret::Secret;
-use common::user::UserName;
 use pacemaker_core::users::Rights;
 use russh::keys::PublicKey;
 use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream};
@@ -15,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::command::SessionCommand;
+use super::command::{SessionCommand, SshUser};
 use super::{SshServer, keys};
 use crate::config::token_hash;
 
@@ -25,13 +24,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(120);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the user's rights are checked, so that a connection ends within a second of losing them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The user of a connection.
-pub(super) struct SshUser {
-    pub(super) name: UserName,
-    pub(super) token: Secret,
-    pub(super) rights: Rights,
-}
 
 /// Serves a connection until it ends, or its user loses the key or a role.
 pub(super) async fn serve(server: Arc<SshServer>, stream: TcpStream, client: SocketAddr) -> Result<(), Error> {

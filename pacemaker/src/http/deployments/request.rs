@@ -22,8 +22,8 @@ use serde::Serialize;
 
 use super::cron_key;
 use crate::http::Api;
-use crate::http::definitions::{invalid, seal};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::values::{invalid, seal};
 
 /// The most items of a plan that are read: many times what the story of a job can hold.
 const PLAN_ITEMS_MAX: usize = 1000;

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use super::*;
+use crate::http::table::endpoints;
+
+static DOCUMENT: LazyLock<Value> = LazyLock::new(|| build(endpoints()));
 
 #[test]
 fn every_reference_in_the_document_resolves() {
