@@ -24,6 +24,9 @@ use axum::Router;
 
 use crate::Console;
 
+/// The part of the manual about the account.
+const ACCOUNT_MANUAL: &str = "start/console.md#my-account";
+
 /// The routes of all pages.
 pub(crate) fn routes() -> Router<Arc<Console>> {
     [

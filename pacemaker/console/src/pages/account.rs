@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::entry::{code_input, is_code_problem, new_session, random_error};
 use super::users::{Scope, role_label, scope, scopes};
-use super::{second_factor, ssh_keys};
+use super::{ACCOUNT_MANUAL, second_factor, ssh_keys};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{non_empty, time};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
@@ -27,9 +27,6 @@ use crate::{Console, session};
 
 /// The start of a token, as in `pm user token create`, by which scanners recognize one that has leaked.
 const TOKEN_PREFIX: &str = "pm_";
-
-/// The part of the manual about the account.
-pub(super) const MANUAL: &str = "start/console.md#my-account";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -51,7 +48,7 @@ struct AccountQuery {
 async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page> {
     let rights = visitor.rights().await?;
     let who = rights.identity();
-    let mut page = Page::new(Section::Outside, "My account").with_manual(MANUAL).fixed(html! {
+    let mut page = Page::new(Section::Outside, "My account").with_manual(ACCOUNT_MANUAL).fixed(html! {
         div .head { h1 { "My account" } }
         @if query.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
         dl .facts {

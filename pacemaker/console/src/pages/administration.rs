@@ -19,6 +19,9 @@ use crate::api_calls::Visitor;
 use crate::page::{Page, Section, tabs};
 use crate::rights::Rights;
 
+/// The tab with certificates and DNS providers.
+const CERTIFICATES_PATH: &str = "/admin/certificates";
+
 /// The tabs: path, label, and the part of the manual. The last two are for administrators.
 const TABS: [(&str, &str, &str); 5] = [
     ("/admin/notifications", "Notifications", "operations/notifications.md"),

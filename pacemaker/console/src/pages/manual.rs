@@ -156,7 +156,7 @@ mod tests {
         for link in sections.map(Section::manual).into_iter().chain(tab_links) {
             check("docs/", link);
         }
-        check("docs/", crate::pages::account::MANUAL);
+        check("docs/", crate::pages::ACCOUNT_MANUAL);
         for line in MOVED_ADDRESSES.lines() {
             check("docs/", line.split_once(' ').unwrap().1);
         }

@@ -8,6 +8,7 @@
 mod deploy;
 pub(super) mod plan;
 pub(super) mod repository;
+mod submission;
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use common::rights::UserRole;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use self::deploy::{FormValues, deploy};
+use self::deploy::deploy;
+use self::submission::FormValues;
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::commands::{Step, collect, command_form};

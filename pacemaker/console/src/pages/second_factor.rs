@@ -14,7 +14,7 @@ use maud::{Markup, html};
 use qrcode::{Color, QrCode};
 use serde::Deserialize;
 
-use super::account::MANUAL;
+use super::ACCOUNT_MANUAL;
 use super::entry::{code_input, random_error};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
@@ -77,7 +77,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
     let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
 
-    Ok(Page::new(Section::Outside, "Two-factor authentication").with_manual(MANUAL).fixed(html! {
+    Ok(Page::new(Section::Outside, "Two-factor authentication").with_manual(ACCOUNT_MANUAL).fixed(html! {
         h1 { "Set up two-factor authentication" }
         p { "Scan this with an authenticator app, or " a href=(url) { "open the app on this device" } "." }
         (qr_code(&url))
@@ -149,7 +149,7 @@ fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
         return redirect("/account");
     }
 
-    let page = Page::new(Section::Outside, "Recovery codes").with_manual(MANUAL).fixed(html! {
+    let page = Page::new(Section::Outside, "Recovery codes").with_manual(ACCOUNT_MANUAL).fixed(html! {
         h1 { "Your recovery codes" }
         p { "Two-factor authentication is on. Each of these codes replaces the app once. Keep them in a safe place: \
              they are shown only now." }

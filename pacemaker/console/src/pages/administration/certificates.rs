@@ -6,7 +6,7 @@ use axum::Router;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{dns, frame};
+use super::{CERTIFICATES_PATH, dns, frame};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{action, field, fields_form, joined, optional, parse, table};
@@ -16,12 +16,11 @@ use common::api::certificates::{ADD, AuthorityRequest, LIST, NewAuthority, NewCe
 use common::api::{NoQuery, cluster};
 use common::rights::UserRole;
 
-pub(super) const PATH: &str = "/admin/certificates";
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route(PATH, page(show).merge(form(add)))
+        .route(CERTIFICATES_PATH, page(show).merge(form(add)))
         .route("/admin/certificates/remove", form(remove))
         .route("/admin/certificates/authority", form(set_authority))
         .route("/admin/dns", form(dns::set))
@@ -81,7 +80,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         }
     };
 
-    Ok(frame(&rights, PATH)
+    Ok(frame(&rights, CERTIFICATES_PATH)
         .live("hostname", html! { p { "Applications get hostnames below " code { (cluster.hostname) } "." } })
         .fixed(hostname_form())
         .live("certificates", certificates)
@@ -109,7 +108,7 @@ fn certificate_forms(directory: Option<&str>) -> Markup {
             field("Email address", "email").hint("Optional: for the authority's messages."),
         ]))
         h2 { "Add your own" }
-        (fields_form(PATH, "Add certificate", &[
+        (fields_form(CERTIFICATES_PATH, "Add certificate", &[
             field("Certificate chain (PEM)", "chain").lines(4).required(),
             field("Private key (PEM)", "key").lines(4).required(),
         ]))
@@ -123,17 +122,17 @@ struct HostnameForm {
 
 async fn set_hostname(visitor: Visitor, (): (), form: HostnameForm) -> PageResult<FormResponse> {
     visitor.change(&cluster::SET_HOSTNAME, parse(&form.hostname)?, &()).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }
 
 async fn add(visitor: Visitor, (): (), certificate: NewCertificate) -> PageResult<FormResponse> {
     visitor.change(&ADD, (), &certificate).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }
 
 async fn remove(visitor: Visitor, (): (), form: HostnameForm) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, parse(&form.hostname)?, &()).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }
 
 #[derive(Deserialize)]
@@ -151,5 +150,5 @@ async fn set_authority(visitor: Visitor, (): (), form: AuthorityForm) -> PageRes
         customer: None,
     };
     visitor.change(&SET_AUTHORITY, (), &AuthorityRequest { authority: Some(authority) }).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }

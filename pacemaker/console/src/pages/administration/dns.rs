@@ -5,7 +5,7 @@ use common::secret::Secret;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::certificates::PATH;
+use super::CERTIFICATES_PATH;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, parse, table};
 use crate::page::{FormResponse, redirect};
@@ -70,10 +70,10 @@ pub(super) async fn set(visitor: Visitor, (): (), form: ZoneForm) -> PageResult<
 
     let request = DnsZoneRequest { provider, secret: Secret::new(form.secret.trim().to_owned()), endpoint: None };
     visitor.change(&SET, parse(&form.zone)?, &request).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }
 
 pub(super) async fn remove(visitor: Visitor, (): (), form: ZoneForm) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, parse(&form.zone)?, &()).await?;
-    redirect(PATH)
+    redirect(CERTIFICATES_PATH)
 }

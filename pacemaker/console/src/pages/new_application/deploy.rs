@@ -9,13 +9,13 @@ use common::api::applications::LIST;
 use common::api::comparison::Difference;
 use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document, EXPORT};
 use common::api::stories::JobStory;
-use common::api::{ApplicationFilter, JobFilter, jobs};
-use common::id::{ApplicationName, JobId, WorkspaceStub};
+use common::api::{JobFilter, jobs};
+use common::id::{ApplicationName, JobId};
 use common::repository::FetchError;
 use common::suggestions::VERSIONS;
 use maud::{Markup, Render as _, html};
-use serde::Deserialize;
 
+use super::submission::{Deployed, FormValues, Submission};
 use super::{ANSWER_FIELD_PREFIX, Source, plan, repository};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{
@@ -31,30 +31,6 @@ const WEB_TYPE: &str = "web";
 
 /// The fields that correct a plan.
 const CORRECTION_FIELDS: [&str; 5] = ["versions", "command", "port", "database", "variables"];
-
-/// The fields of a form by name.
-#[derive(Clone, Default, Deserialize)]
-#[serde(transparent)]
-pub(in crate::pages) struct FormValues(BTreeMap<String, String>);
-
-impl FormValues {
-    /// The trimmed value of a field; empty if it is missing.
-    pub(super) fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", |value| value.trim())
-    }
-
-    pub(super) fn has(&self, name: &str) -> bool {
-        !self.get(name).is_empty()
-    }
-}
-
-/// A form that was sent.
-pub(in crate::pages) struct Submission {
-    pub(super) source: Source,
-    pub(super) workspace: WorkspaceStub,
-    pub(super) name: ApplicationName,
-    pub(super) values: FormValues,
-}
 
 pub(super) async fn deploy(mut visitor: Visitor, Path(source): Path<Source>, body: Body) -> PageResult<Response> {
     let (values, file): (FormValues, _) = read_upload(body).await?;
@@ -72,27 +48,7 @@ pub(super) async fn deploy(mut visitor: Visitor, Path(source): Path<Source>, bod
     }))
 }
 
-/// The part of a result of `pm` that a page needs.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Deployed {
-    pub(super) job: Option<JobId>,
-    #[serde(flatten)]
-    pub(super) story: JobStory,
-    /// True if a repository was connected again, and a rollback or a manual deployment stays live.
-    pub(super) keeps_release: bool,
-}
-
 impl Submission {
-    pub(super) fn filter(&self) -> ApplicationFilter {
-        ApplicationFilter { workspace: Some(self.workspace.clone()), name: Some(self.name.to_string()) }
-    }
-
-    /// A command in the form's workspace.
-    pub(super) fn step(&self, words: &[&str]) -> Step {
-        Step::new(words).option("workspace", self.workspace.as_str())
-    }
-
     async fn run(&self, visitor: &Visitor, file: ByteStream) -> CommandResult<Outcome> {
         let existing = visitor.get(&LIST, (), &self.filter()).await?.pop();
         self.check(existing.as_ref().is_some_and(|view| view.current.is_some()))?;

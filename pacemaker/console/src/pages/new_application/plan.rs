@@ -6,7 +6,7 @@ use common::plan::{PlanItem, PlanItemKind, PlanTopic};
 use maud::{Markup, html};
 
 use super::Source;
-use super::deploy::Submission;
+use super::submission::Submission;
 use crate::fields::field;
 use crate::page::{EMPTY, advice};
 

@@ -8,7 +8,7 @@ use common::repository::{FetchError, FetchTask, Keys, ProjectFolder};
 use common::secret::Secret;
 use maud::{Markup, html};
 
-use super::deploy::{Deployed, FormValues, Submission};
+use super::submission::{Deployed, FormValues, Submission};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{CommandFailure, CommandResult, Step, bytes_of};
 use crate::fields::{field, invalid, optional};
