@@ -4,6 +4,7 @@
 
 pub mod account;
 pub mod applications;
+mod backup_details;
 pub mod backups;
 pub mod buckets;
 pub mod certificates;
@@ -60,8 +61,8 @@ pub mod why;
 pub mod workspaces;
 
 pub use self::applications::{
-    ApplicationFilter, ApplicationView, CopyRequest, DeployRequest, InstanceTypeView, InstanceView, JobStarted,
-    ScaleRequest, VersionAction, VersionState, VersionView,
+    ApplicationFilter, ApplicationView, CopyRequest, DeployRequest, InstanceTypeView, InstanceView, ScaleRequest,
+    VersionAction, VersionState, VersionView,
 };
 pub use self::clocks::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClockAnswer, ClockRequest};
 pub use self::cluster::{
@@ -75,7 +76,7 @@ pub use self::endpoint::{
     Text, Watch, WatchQuery,
 };
 pub use self::instances::InstanceLogQuery;
-pub use self::jobs::{AppendQuery, JobFilter, JobLogQuery, JobView};
+pub use self::jobs::{AppendQuery, JobFilter, JobLogQuery, JobStarted, JobView};
 pub use self::nodes::{
     CertificateAnswer, CertificateRequest, JoinAnswer, JoinRequest, NodeEntry, NodeRegistered, NodeView,
 };

@@ -6,6 +6,7 @@
 mod cron;
 mod demand;
 pub mod image;
+mod image_path;
 pub mod keep;
 pub mod overlap;
 

@@ -36,6 +36,7 @@ mod schema;
 mod settings;
 mod shape;
 mod suggest;
+mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -130,7 +131,7 @@ pub fn parse_with(text: &str, overrides: &overrides::Overrides) -> Result<Checke
         return refuse(faults);
     }
 
-    let Some(root) = tree::build(text, &mut faults) else {
+    let Some(root) = yaml::build(text, &mut faults) else {
         if faults.is_empty() {
             let message = "the document is empty; expected a mapping with `manifest`, `application`, and `instances`";
             faults.push(Position::START, &Path::root(), message);
@@ -177,7 +178,7 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
 
     // Bytes that are not text become an empty document, which is not a manifest.
     let text = crate::text::decode(bytes).unwrap_or_default();
-    tree::build(&text, &mut Faults::default()).is_some_and(|root| {
+    yaml::build(&text, &mut Faults::default()).is_some_and(|root| {
         let header = root.get("manifest");
         header.is_some_and(|header| header.entry("format").is_some()) && root.entry("instances").is_some()
     })
@@ -230,7 +231,7 @@ fn replace_text(text: &str, node: &tree::Node, replacement: &str) -> Option<Stri
 /// Why the text cannot be read.
 pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
     let mut faults = Faults::default();
-    let root = tree::build_foreign(text, &mut faults);
+    let root = yaml::build_foreign(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();
 
     let empty = || Fault { line: 1, column: 1, path: String::new(), message: "it is empty".to_owned() };

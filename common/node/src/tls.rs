@@ -43,8 +43,8 @@ use rustls::{ClientConfig, ServerConfig, ServerConnection, SignatureScheme};
 use tokio::sync::watch;
 
 pub use crate::tls::accept::{HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, Peer, TlsListener};
-pub use crate::tls::certificate::{Subject, SubjectError};
-pub use crate::tls::error::TlsError;
+pub use crate::tls::certificate::Subject;
+pub use crate::tls::error::{SubjectError, TlsError};
 pub use crate::tls::first_contact::fetch_authority;
 pub use crate::tls::identity::NodeIdentity;
 pub use crate::tls::key::NodeKey;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::TestRestore;
 use super::data_copies::DataCopy;
+use super::jobs::JobStarted;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
 use super::settings::SettingChange;
 use super::upgrades::UpgradeView;
@@ -311,20 +312,6 @@ pub struct CopyRequest {
     /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirms: Option<Digest>,
-}
-
-/// The job that carries out an accepted request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JobStarted {
-    /// The ID of the job, to follow its progress.
-    pub job: JobId,
-    /// The application.
-    pub application: ApplicationId,
-    /// The version that the job deploys or changes.
-    pub version: VersionNumber,
-    /// Notices, for example about parts of the manifest that have no effect yet.
-    #[serde(default)]
-    pub notices: Vec<crate::manifest::Notice>,
 }
 
 /// A request to change how many instances of the current version run.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stories::{JobStory, NextStep};
 use super::{Access, Content, Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Octets, Reply, Text, Watch, WatchQuery};
-use crate::id::{ApplicationId, Generation, JobId};
+use crate::id::{ApplicationId, Generation, JobId, VersionNumber};
 use crate::job::Job;
 use crate::node::Role;
 use crate::plan::PlanItem;
@@ -105,4 +105,18 @@ pub struct JobView {
     /// The commands that help now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_steps: Vec<NextStep>,
+}
+
+/// The job that carries out an accepted request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobStarted {
+    /// The ID of the job, to follow its progress.
+    pub job: JobId,
+    /// The application.
+    pub application: ApplicationId,
+    /// The version that the job deploys or changes.
+    pub version: VersionNumber,
+    /// Notices, for example about parts of the manifest that have no effect yet.
+    #[serde(default)]
+    pub notices: Vec<crate::manifest::Notice>,
 }

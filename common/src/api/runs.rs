@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::applications::JobStarted;
+use super::jobs::JobStarted;
 use super::{Endpoint, Json, NoQuery, Octets};
 use crate::assignment::AssignedInstance;
 use crate::id::{ApplicationId, InstanceId, InstanceTypeName, JobId, VersionNumber};

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backups::{BackupReason, BackupSet, FileConsistency};
+use super::backup_details::{BackupReason, BackupSet, FileConsistency};
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
 use crate::id::{ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub};
 use crate::rights::UserRole;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::applications::JobStarted;
+use super::jobs::JobStarted;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, VersionNumber, WorkspaceStub};
 use crate::rights::UserRole;

@@ -24,10 +24,11 @@ use crate::application::{InstanceTypeSpec, Program, RuntimeSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::time::Span;
 
+pub use super::image_path::absolute_path;
 pub use config::{HealthCommand, ImageConfig, is_http_port};
 pub use container::{ContainerSpec, Readiness, RestartPolicy};
 pub use registry::{DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name, repository};
-pub use volume::{VOLUMES, VOLUMES_MAX, Volume, absolute_path, is_disposable};
+pub use volume::{VOLUMES, VOLUMES_MAX, Volume, is_disposable};
 
 /// The key of notices about images in the response to a deployment.
 pub const NOTICE_KEY: &str = "images";

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FILESYSTEM;
-use super::image::absolute_path;
+use super::image_path::absolute_path;
 use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};

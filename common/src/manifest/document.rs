@@ -8,8 +8,8 @@ use serde::de::{self, DeserializeOwned, IntoDeserializer, Visitor};
 use super::excerpt::excerpt;
 use super::fault::Faults;
 use super::path::Path;
-use super::tree::{self, Content, Node, Position, Scalar};
-use super::{Fault, nearest};
+use super::tree::{Content, Node, Position, Scalar};
+use super::{Fault, nearest, yaml};
 
 /// A document may have this many times the values of a manifest, because it describes a whole workspace.
 const SIZE_FACTOR: usize = 16;
@@ -20,7 +20,7 @@ const SIZE_FACTOR: usize = 16;
 /// The faults of its syntax, or else the first value that does not fit the type.
 pub fn read_document<T: DeserializeOwned>(text: &str) -> Result<T, Vec<Fault>> {
     let mut faults = Faults::default();
-    let root = tree::build_larger(text, SIZE_FACTOR, &mut faults);
+    let root = yaml::build_larger(text, SIZE_FACTOR, &mut faults);
     let document = root.map(|root| T::deserialize(Reader::of(&root, Path::root())));
 
     if faults.is_empty() {

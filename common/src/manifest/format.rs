@@ -5,7 +5,6 @@
 pub(super) mod crons;
 mod demand;
 mod files;
-pub(super) mod image;
 pub(super) mod plugins;
 mod recipe;
 mod routing;
@@ -13,6 +12,7 @@ mod routing;
 use super::limits::{
     COMMANDS_MAX, CRONS_MAX, HOSTNAMES_MAX, INSTANCE_TYPES_MAX, QUANTITY_MAX, SCRIPTS_MAX, SERVICES_MAX,
 };
+use super::runtime::image;
 use super::shape::{Key, List, Shape, Table};
 use super::{quantity, rule};
 

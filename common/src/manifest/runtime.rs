@@ -3,6 +3,8 @@
 //! The checks, the JSON Schema and the reader use this list. The parameters determine what a runtime runs: a
 //! `launch_command` or a `document_root`. How it does so is implemented in `heart/src/runtime`.
 
+pub(super) mod image;
+
 use super::rule;
 use super::shape::{Key, KnownPlugin, Parameters, Shape, Table};
 
@@ -46,7 +48,7 @@ pub(super) const RUNTIMES: &[KnownPlugin] = &[
     KnownPlugin::new(PHP, &FILES_OR_PROGRAM),
     KnownPlugin::new(JAVA, &PROGRAM),
     KnownPlugin::new(GO, &PROGRAM),
-    KnownPlugin::new(IMAGE, &super::format::image::PARAMETERS),
+    KnownPlugin::new(IMAGE, &image::PARAMETERS),
     KnownPlugin::new(LEGACY_NAMES[0].0, &PROGRAM),
     KnownPlugin::new(LEGACY_NAMES[1].0, &PROGRAM),
 ];

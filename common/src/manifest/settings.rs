@@ -12,8 +12,8 @@ use super::fault::{Faults, describe_node};
 use super::path::Path;
 use super::read::json_map;
 use super::suggest::nearest;
-use super::tree::{self, Content, Entry, Node, Position};
-use super::{Fault, mistake};
+use super::tree::{Content, Entry, Node, Position};
+use super::{Fault, mistake, yaml};
 
 /// A setting in the file.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,7 +54,7 @@ impl Setting {
 /// All faults, in the order of their positions; never an empty list.
 pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
     let mut faults = Faults::default();
-    let Some(root) = tree::build(text, &mut faults) else {
+    let Some(root) = yaml::build(text, &mut faults) else {
         return faults.into_result().map(|_| Vec::new());
     };
 

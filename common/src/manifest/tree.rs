@@ -1,17 +1,14 @@
 //! The document as a tree in which every value and key has a position.
 //!
-//! This is the first stage of reading: YAML events become [`Node`]s, within the limits on depth, size, and aliases. It
-//! knows YAML, but not the format of a manifest. Nodes behind aliases are shared, not copied, but count each time they
-//! are used.
+//! The module `yaml` builds it in the first stage of reading: YAML events become [`Node`]s, within the limits on depth,
+//! size, and aliases. The tree knows YAML, but not the format of a manifest. Nodes behind aliases are shared, not
+//! copied, but count each time they are used.
 
-mod build;
-mod cost;
+pub(super) mod cost;
 mod merge;
-mod tag;
 
 use std::rc::Rc;
 
-pub(super) use build::{build, build_foreign, build_larger};
 pub use merge::MergeTag;
 
 use cost::Cost;
@@ -38,7 +35,7 @@ pub struct Node {
     /// The tag with which a compose file discards the value that earlier files have at the same path.
     pub merge_tag: Option<MergeTag>,
     pub(crate) content: Content,
-    cost: Cost,
+    pub(super) cost: Cost,
 }
 
 /// The content of a value.

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::tls::error::TlsError;
+use crate::tls::error::{SubjectError, TlsError};
 
 const SCHEME: &str = "paasmaker://";
 /// The names of the roles in certificates.
@@ -28,11 +28,6 @@ pub struct Subject {
     /// The node's roles.
     pub roles: BTreeSet<Role>,
 }
-
-/// The URI does not identify a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it does not identify a node as paasmaker://<cluster>/node/<number>?roles=<roles>")]
-pub struct SubjectError;
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

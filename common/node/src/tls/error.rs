@@ -5,8 +5,6 @@ use std::path::PathBuf;
 
 use common::digest::Digest;
 
-use crate::tls::certificate::SubjectError;
-
 /// An identity is invalid, or a server is not the expected one.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -59,3 +57,8 @@ pub enum TlsError {
         expected: Digest,
     },
 }
+
+/// The URI does not identify a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it does not identify a node as paasmaker://<cluster>/node/<number>?roles=<roles>")]
+pub struct SubjectError;

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ImageConfig, ImageSpec};
+use crate::application::image_path::{PATH_MAX_BYTES, absolute_path};
 use crate::application::keep::{KeepError, KeptPath};
 use crate::application::{Program, VersionSpec};
 use crate::id::InstanceTypeName;
@@ -19,9 +20,6 @@ pub const VOLUMES: &str = "image-volumes";
 
 /// The most volumes of one type. Each is a mount; real images have fewer than ten.
 pub const VOLUMES_MAX: usize = 64;
-
-/// The longest path in an image. With the name of a type, it must fit into the name of a directory.
-const PATH_MAX_BYTES: usize = 180;
 
 /// Directories that images declare as volumes only for speed. Keeping them would tie the application to one machine.
 const DISPOSABLE_DIRECTORIES: [&str; 6] = ["/tmp", "/run", "/var/tmp", "/var/run", "/var/log", "/var/cache"];
@@ -36,13 +34,6 @@ pub struct Volume {
     /// True if the path is a link to the file with the same name in the directory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_file: bool,
-}
-
-/// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
-pub fn absolute_path(text: &str) -> Option<String> {
-    let names: Vec<&str> = text.strip_prefix('/')?.split('/').filter(|name| !["", "."].contains(name)).collect();
-    let is_plain = text.len() <= PATH_MAX_BYTES && !text.contains(char::is_control) && !names.contains(&"..");
-    (is_plain && !names.is_empty()).then(|| format!("/{}", names.join("/")))
 }
 
 /// True for a volume of an image that does not persist unless the manifest lists it.

@@ -2,15 +2,15 @@
 
 /// The cost of a node with every alias below it expanded.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cost {
-    pub(super) nodes: usize,
-    pub(super) bytes: usize,
-    pub(super) height: usize,
+pub(in crate::manifest) struct Cost {
+    pub(in crate::manifest) nodes: usize,
+    pub(in crate::manifest) bytes: usize,
+    pub(in crate::manifest) height: usize,
 }
 
 impl Cost {
     /// The cost of two nodes next to each other.
-    pub(super) fn with_sibling(self, other: Self) -> Self {
+    pub(in crate::manifest) fn with_sibling(self, other: Self) -> Self {
         Self {
             nodes: self.nodes.saturating_add(other.nodes),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -19,7 +19,7 @@ impl Cost {
     }
 
     /// The cost of this node with `inner` in it.
-    pub(super) fn with_child(self, inner: Self) -> Self {
+    pub(in crate::manifest) fn with_child(self, inner: Self) -> Self {
         self.with_sibling(Self { height: inner.height.saturating_add(1), ..inner })
     }
 }

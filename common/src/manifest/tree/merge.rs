@@ -16,7 +16,7 @@ pub enum MergeTag {
 }
 
 impl MergeTag {
-    pub(super) fn read(tag: &Tag) -> Option<Self> {
+    pub(in crate::manifest) fn read(tag: &Tag) -> Option<Self> {
         match &*tag.original() {
             "!reset" => Some(Self::Reset),
             "!override" => Some(Self::Override),

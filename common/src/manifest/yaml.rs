@@ -3,33 +3,35 @@
 //! After a fault that leaves the tree intact, such as a repeated key or an unknown tag, building continues. Any other
 //! fault, such as invalid YAML or an exceeded limit, ends it.
 
+mod tag;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 use std::rc::Rc;
 
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError, Tag};
 
-use super::super::excerpt::excerpt;
-use super::super::fault::Faults;
-use super::super::limits::{DEPTH_MAX, EXPANDED_MAX_BYTES, NODES_MAX};
-use super::super::mistake;
-use super::super::path::Path;
-use super::cost::Cost;
-use super::tag::CoreTag;
-use super::{Content, Entry, MergeTag, Node, Position, Scalar};
+use self::tag::CoreTag;
+use super::excerpt::excerpt;
+use super::fault::Faults;
+use super::limits::{DEPTH_MAX, EXPANDED_MAX_BYTES, NODES_MAX};
+use super::mistake;
+use super::path::Path;
+use super::tree::cost::Cost;
+use super::tree::{Content, Entry, MergeTag, Node, Position, Scalar};
 
 /// Reads `text` as one YAML document. Returns `None` if a fault ended the work, or if the document is empty.
-pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
+pub(super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
     build_larger(text, 1, faults)
 }
 
 /// Like [`build`], for a document that may be `factor` times as large as a manifest.
-pub(in super::super) fn build_larger(text: &str, factor: usize, faults: &mut Faults) -> Option<Rc<Node>> {
+pub(super) fn build_larger(text: &str, factor: usize, faults: &mut Faults) -> Option<Rc<Node>> {
     read(text, Builder::new(faults, factor))
 }
 
 /// Like [`build`], for the file of another program, which may have the tags of compose files.
-pub(in super::super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
+pub(super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
     let builder = Builder { allows_merge_tags: true, ..Builder::new(faults, 1) };
     read(text, builder)
 }

@@ -2,8 +2,8 @@
 
 use super::super::limits::{INSTANCE_TYPES_MAX, LABEL_MAX_BYTES};
 use super::super::rule::{self, Rule, require};
-use super::super::runtime::{LAUNCH_COMMAND, STANDALONE_WAIT};
 use super::super::shape::{Key, List, Pairs, Shape, Table};
+use super::{LAUNCH_COMMAND, STANDALONE_WAIT};
 use crate::application::image::{VOLUMES_MAX, Volume, absolute_path, is_reference};
 use crate::id::InstanceTypeName;
 
@@ -129,10 +129,10 @@ static CONTENTS: Pairs =
 static VOLUMES: List = List::new(Shape::Text(&VOLUME), 0..=VOLUMES_MAX);
 static PATHS: List = List::new(Shape::Text(&PATH), 0..=VOLUMES_MAX);
 static FILES: List = List::new(Shape::Text(&FILE), 0..=VOLUMES_MAX);
-pub(super) static APT: List = List::new(Shape::Text(&PACKAGE), 0..=APT_MAX);
-pub(super) static ALIASES: List = List::new(Shape::Text(&rule::SERVICE_NAME), 0..=ALIASES_MAX);
-pub(super) static ALLOW_FROM: List = List::new(Shape::Text(&rule::APPLICATION_NAME), 0..=CALLERS_MAX);
-pub(super) static AFTER: List = List::new(Shape::Text(&rule::INSTANCE_TYPE_NAME), 0..=INSTANCE_TYPES_MAX);
+pub(in super::super) static APT: List = List::new(Shape::Text(&PACKAGE), 0..=APT_MAX);
+pub(in super::super) static ALIASES: List = List::new(Shape::Text(&rule::SERVICE_NAME), 0..=ALIASES_MAX);
+pub(in super::super) static ALLOW_FROM: List = List::new(Shape::Text(&rule::APPLICATION_NAME), 0..=CALLERS_MAX);
+pub(in super::super) static AFTER: List = List::new(Shape::Text(&rule::INSTANCE_TYPE_NAME), 0..=INSTANCE_TYPES_MAX);
 
 static REFERENCE: Rule =
     Rule::new("the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2", |text| require(is_reference(text)));
