@@ -11,6 +11,7 @@ mod browse;
 mod kept;
 mod merge;
 mod moment;
+mod part;
 mod sqlite;
 pub(crate) mod transfer;
 
@@ -23,9 +24,9 @@ use std::process::Command;
 use common::api::backups::FileConsistency;
 use common::freeze::SOCKET_VARIABLE;
 
-use self::archive::Part;
 use self::kept::KeptFiles;
 pub(crate) use self::kept::sync;
+use self::part::Part;
 use self::sqlite::{Copies, CopyFailure};
 pub(crate) use self::sqlite::{SIDECARS, with_suffix};
 use super::{ClientTask, DataSelector, failed};

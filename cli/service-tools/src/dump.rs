@@ -21,8 +21,8 @@ use common::api::backups::TestDepth;
 use self::completeness::Completeness;
 use self::databases::Databases;
 use self::lexer::Dialect;
-use self::script::{Fragment, Script, ScriptError, StatementEnd, count_lines};
-use self::statement::Statement;
+use self::script::{Fragment, Script, ScriptError, count_lines};
+use self::statement::{Statement, StatementEnd};
 
 /// The beginnings of statements that only have data. Rules never see them.
 const DATA_STATEMENTS: [&str; 4] = ["INSERT ", "REPLACE ", "UPDATE ", "DELETE "];

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
@@ -15,6 +15,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use rustix::fs::fstatvfs;
 
+use super::part::Part;
 use super::sqlite::Copies;
 use crate::error::ToolError;
 use crate::failed;
@@ -34,28 +35,6 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const LINES_MAX: usize = 20;
 /// Lines of `tar` that only say that it failed, but not why.
 const GENERIC_ERRORS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
-
-/// Something to pack, and the directory that its name is relative to.
-pub(super) struct Part {
-    pub(super) directory: PathBuf,
-    pub(super) name: PathBuf,
-}
-
-impl Part {
-    pub(super) fn path(&self) -> PathBuf {
-        self.directory.join(&self.name)
-    }
-
-    /// The content of a directory.
-    pub(super) fn all_of(path: &Path) -> Self {
-        Self { directory: path.to_owned(), name: ".".into() }
-    }
-
-    /// A directory with its own name.
-    pub(super) fn named(path: &Path) -> Option<Self> {
-        Some(Self { directory: path.parent()?.to_owned(), name: Path::new(".").join(path.file_name()?) })
-    }
-}
 
 /// Writes an archive, in which the copies replace the original databases.
 pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> Result<(), ToolError> {

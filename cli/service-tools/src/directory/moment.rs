@@ -30,7 +30,7 @@ use self::assembly::Assembly;
 pub(super) use self::store::StoredCopy;
 pub(super) use self::stream::{send_move, send_round};
 use self::tracker::{BlockWriter, Index, Tracker};
-use super::archive::Part;
+use super::part::Part;
 
 /// The unit in which changes are found. In memory, a block's hash takes a two-thousandth of the block's size.
 const BLOCK_BYTES: u64 = 64 << 10;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
-use super::archive::Part;
+use super::part::Part;
 
 /// The first bytes of a database.
 const HEADER: &[u8] = b"SQLite format 3\0";

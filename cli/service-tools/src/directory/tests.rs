@@ -11,9 +11,10 @@ use std::time::Duration;
 use rusqlite::Connection;
 use testing::{need, require};
 
-use super::archive::{self, Part};
+use super::archive;
 use super::kept::KeptFiles;
 use super::merge::merge;
+use super::part::Part;
 use super::sqlite::Copies;
 use crate::error::ToolError;
 

@@ -13,9 +13,10 @@ use std::path::{Path, PathBuf};
 use common::assignment::{REPLACED_FILES, TEMPORARY_COPY, copy_directory, service_of_directory};
 use host::remove_if_present;
 
-use super::archive::{self, Part};
+use super::archive;
 use super::kept::{KeptFiles, all_replaced, force_rename, sync};
 use super::moment::{self, StoredCopy};
+use super::part::Part;
 use super::sqlite::Copies;
 use super::{copy_error, replace_error, unpack};
 use crate::error::ToolError;

@@ -8,8 +8,7 @@ use std::collections::HashSet;
 use super::extensions::Extensions;
 use super::lexer::Dialect;
 use super::rights::FormerOwner;
-use super::script::StatementEnd;
-use super::statement::Statement;
+use super::statement::{Statement, StatementEnd};
 use super::{BEGIN, Decision, LoadPurpose, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may

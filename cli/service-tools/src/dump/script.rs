@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use super::lexer::{Dialect, Lexer, TokenKind};
-use super::statement::Statement;
+use super::statement::{Statement, StatementEnd};
 
 /// The most that is read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -37,16 +37,6 @@ impl<'a> Fragment<'a> {
             Self::Statement(statement) => statement.text,
         }
     }
-}
-
-/// Where a statement ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StatementEnd {
-    AtDelimiter,
-    /// More of the statement follows.
-    Later,
-    /// The script ends without a delimiter.
-    AtEndOfScript,
 }
 
 /// Why a script could not be read to its end.

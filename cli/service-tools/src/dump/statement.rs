@@ -4,7 +4,16 @@
 use std::ops::Range;
 
 use super::lexer::{Lexer, TokenKind};
-use super::script::StatementEnd;
+
+/// Where a statement ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StatementEnd {
+    AtDelimiter,
+    /// More of the statement follows.
+    Later,
+    /// The script ends without a delimiter.
+    AtEndOfScript,
+}
 
 /// The number of tokens that are enough to recognize a statement.
 pub(super) const HEAD_TOKENS: usize = 16;

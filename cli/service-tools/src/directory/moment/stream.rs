@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tracker::{Index, Tracker};
 use super::{Block, Entry, Freeze, freeze_too_short, frozen_pass};
-use crate::directory::archive::Part;
+use crate::directory::part::Part;
 
 /// The most bytes that wait in memory during a freeze, so that its duration does not depend on the network.
 const FROZEN_BUFFER_BYTES: usize = 64 << 20;

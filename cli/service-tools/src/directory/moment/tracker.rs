@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Attributes, BLOCK_BYTES, Block, Entry};
-use crate::directory::archive::Part;
 use crate::directory::kept::sync;
+use crate::directory::part::Part;
 
 /// The file systems that are known to set the time in this way: ext4, XFS and Btrfs. On others, each pass reads all
 /// files.
