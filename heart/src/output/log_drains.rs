@@ -10,6 +10,7 @@
 //!
 //! To add a protocol, write a file in `log_drains/`, and add its scheme to `DrainScheme` and its line to `Receiver`.
 
+mod error;
 mod json_lines;
 mod progress;
 mod sender;

@@ -65,7 +65,7 @@ pub struct ServerKind {
 }
 
 /// All kinds of servers.
-pub(crate) const KINDS: &[&ServerKind] = &[&postgres::POSTGRES, &mariadb::MARIADB, &redis::REDIS];
+pub(crate) const KINDS: &[&ServerKind] = &[&supervisor::POSTGRES, &mariadb::MARIADB, &redis::REDIS];
 
 /// The settings of a server.
 struct ServerSettings {

@@ -7,8 +7,8 @@ use reqwest::{Client, StatusCode, Url};
 use serde::Serialize;
 
 use super::blocking;
+use super::error::SendError;
 use super::progress::{Excerpt, LineSource};
-use super::sender::SendError;
 
 /// A client for one URL. A name and password in it are sent as basic authentication.
 pub(super) struct JsonLines {

@@ -7,9 +7,10 @@ use std::time::Duration;
 use common::log_drain::{AssignedLogDrain, DrainScheme, LogDrainError};
 use host::{Backoff, error_chain};
 use node::tls::wall_clock;
-use reqwest::{StatusCode, Url};
+use reqwest::Url;
 use tokio::time::Instant;
 
+use super::error::SendError;
 use super::json_lines::JsonLines;
 use super::progress::{Excerpt, Progress, SharedProgress};
 use super::syslog::Syslog;
@@ -23,36 +24,6 @@ const BUSY_LINES: u64 = 250;
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delays after failures. They stay short, because the logs rotate meanwhile.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
-
-/// Why a batch was not delivered. Viewers see the message but not its source, because developers choose the URL, and
-/// the connection comes from inside the cluster's network.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SendError {
-    #[error("could not read an instance's log")]
-    Read(#[source] io::Error),
-    #[error("this node's pm does not support the URL")]
-    Url,
-    #[error("could not verify the receiver's certificate")]
-    Certificate(#[source] io::Error),
-    #[error("the connection to the receiver failed")]
-    Connection(#[source] io::Error),
-    #[error("the receiver responded with {0}")]
-    Status(StatusCode),
-    /// Sending the same lines again would not help, and would block all later ones.
-    #[error("the receiver rejected lines with {0}, so they were dropped")]
-    Rejected(StatusCode),
-}
-
-impl From<io::Error> for SendError {
-    fn from(error: io::Error) -> Self {
-        // The error of the TLS library is wrapped in ways that hide its type.
-        if error_chain(&error).contains("invalid peer certificate") {
-            Self::Certificate(error)
-        } else {
-            Self::Connection(error)
-        }
-    }
-}
 
 /// An open connection to a drain's receiver.
 enum Receiver {

@@ -22,6 +22,7 @@ use super::fork::{self, ForkSide};
 use super::init::InitProcess;
 use super::lease::LeaseWatcher;
 use super::network::WaitingForwarder;
+use super::prepare::die_with_parent;
 use super::record::ProcessRecord;
 use super::specification::{RUN_VARIABLE, Specification, StoredSpecification};
 use super::streams::Streams;
@@ -186,17 +187,6 @@ fn set_up_child(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
         }
     }
     Ok(SigSet::empty().thread_set_mask()?)
-}
-
-/// Makes the calling process die with the shim, for processes without a keeper.
-pub(super) fn die_with_parent(shim: u32) -> io::Result<()> {
-    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-    let parent = rustix::process::getppid();
-    if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {
-        // The shim died before the death signal took effect, so nothing would ever stop this process.
-        return Err(io::ErrorKind::NotFound.into());
-    }
-    Ok(())
 }
 
 /// The arguments of `execve`.

@@ -16,7 +16,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use super::fork::{self, ForkSide};
 use super::forwarder::Forwarder;
 use super::interfaces;
-use super::launch::die_with_parent;
+use super::prepare::{SHIM_OUT_OF_MEMORY_SCORE, die_with_parent};
 use crate::sandbox::network::Network;
 
 /// The forwarder's response if the network works. Anything else is a message.
@@ -61,7 +61,7 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
     die_with_parent(shim)?;
     rustix::thread::set_name(c"pm-forwarder")?;
     // Without the privilege, the score stays ordinary.
-    fs::write("/proc/self/oom_score_adj", super::supervise::SHIM_OUT_OF_MEMORY_SCORE).ok();
+    fs::write("/proc/self/oom_score_adj", SHIM_OUT_OF_MEMORY_SCORE).ok();
 
     let mut socket = UnixStream::from(rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 0)?);
     socket.read_exact(&mut [0])?;

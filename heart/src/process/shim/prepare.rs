@@ -5,9 +5,12 @@ use std::io;
 
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use super::fork;
+
+/// The out-of-memory killer should choose the shim last: it is small, and the application dies with it.
+pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 
 /// Makes the application as likely to be killed as any ordinary process.
 const APPLICATION_OUT_OF_MEMORY_SCORE: &str = "0";
@@ -66,4 +69,15 @@ pub(super) fn become_shim() -> io::Result<SignalFd> {
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     rustix::thread::set_name(c"pm-shim")?;
     Ok(SignalFd::with_flags(&events, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?)
+}
+
+/// Makes the calling process die with the shim, for processes without a keeper.
+pub(super) fn die_with_parent(shim: u32) -> io::Result<()> {
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    let parent = rustix::process::getppid();
+    if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {
+        // The shim died before the death signal took effect, so nothing would ever stop this process.
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(())
 }

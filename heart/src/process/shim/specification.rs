@@ -161,6 +161,25 @@ impl StoredSpecification {
         let text = fs::read(run_directory.join(FILE_NAME))?;
         Ok(serde_json::from_slice(&text)?)
     }
+
+    /// Reads the specification of the requested run.
+    ///
+    /// # Errors
+    /// `NotFound` if the run was canceled.
+    pub(super) fn for_request(request: &LaunchRequest) -> io::Result<Self> {
+        let mut stored = Self::read(&request.run_directory)?;
+        if stored.marker != request.marker {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "another run has taken its place"));
+        }
+
+        stored.specification.secrets = request.secrets.clone();
+        Ok(stored)
+    }
+}
+
+/// True if the requested run was canceled or replaced by another. An unreadable specification proves neither.
+pub(super) fn is_cancelled(request: &LaunchRequest) -> bool {
+    StoredSpecification::for_request(request).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 fn new_marker() -> io::Result<String> {

@@ -1,12 +1,10 @@
 //! The request to start a run whose specification has been written.
 
 use std::ffi::OsStr;
-use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use super::secrets::Secrets;
-use super::specification::StoredSpecification;
 use super::streams::Streams;
 
 /// The longest message: a marker, and the longest path that the kernel accepts.
@@ -43,25 +41,6 @@ impl LaunchRequest {
             secrets: Secrets::default(),
             streams: None,
         })
-    }
-
-    /// True if the run was canceled or replaced by another. An unreadable specification proves neither.
-    pub(super) fn is_cancelled(&self) -> bool {
-        self.specification().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-    }
-
-    /// Reads the specification of the run.
-    ///
-    /// # Errors
-    /// `NotFound` if the run was canceled.
-    pub(super) fn specification(&self) -> io::Result<StoredSpecification> {
-        let mut stored = StoredSpecification::read(&self.run_directory)?;
-        if stored.marker != self.marker {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "another run has taken its place"));
-        }
-
-        stored.specification.secrets = self.secrets.clone();
-        Ok(stored)
     }
 }
 

@@ -19,7 +19,7 @@ use super::launch::{LaunchedProcess, launch};
 use super::lease::LeaseWatcher;
 use super::log::{Step, Writer};
 use super::record::{Ending, ExitRecord, ProcessRecord, Started};
-use super::specification::{Specification, StoredSpecification};
+use super::specification::{Specification, StoredSpecification, is_cancelled};
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use super::{prepare, tree};
@@ -30,9 +30,6 @@ const DISK_RETRY: Duration = Duration::from_secs(1);
 
 /// How often to check during a stop whether the main process's children have ended too.
 const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The out-of-memory killer should choose the shim last: it is small, and the application dies with it.
-pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 
 /// The life of a shim: starts the application of a run, and supervises it until all its processes have ended. Writes
 /// the result of the start to `response_pipe`.
@@ -57,7 +54,7 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pi
         Err(message) => {
             let failure = Ending::LaunchFailed { message: message.clone() };
             let written =
-                if request.is_cancelled() { Ok(()) } else { exit_record(failure, false, 0).write(run_directory) };
+                if is_cancelled(request) { Ok(()) } else { exit_record(failure, false, 0).write(run_directory) };
             return reply(response_pipe, &Started::Failed { message }).and(written);
         }
     };
@@ -68,11 +65,11 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pi
     // This fails if the heart was killed meanwhile. The next heart finds the record.
     reply(response_pipe, &started).ok();
     // Without the privilege, as on a developer's machine, the score stays ordinary.
-    fs::write("/proc/self/oom_score_adj", SHIM_OUT_OF_MEMORY_SCORE).ok();
+    fs::write("/proc/self/oom_score_adj", prepare::SHIM_OUT_OF_MEMORY_SCORE).ok();
 
     let ending = supervision.wait();
     supervision.clean_up();
-    if supervision.is_cancelled || request.is_cancelled() {
+    if supervision.is_cancelled || is_cancelled(request) {
         return supervision.record.remove(run_directory);
     }
 
@@ -88,7 +85,8 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pi
 fn set_up(request: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), String> {
     let signals =
         prepare::become_shim().map_err(|error| format!("could not set up the application's supervisor: {error}"))?;
-    let stored = request.specification().map_err(|error| format!("could not read the specification: {error}"))?;
+    let stored = StoredSpecification::for_request(request)
+        .map_err(|error| format!("could not read the specification: {error}"))?;
     Ok((signals, stored))
 }
 
@@ -166,7 +164,7 @@ impl<'a> Supervision<'a> {
     /// Checks the specification before, to avoid overwriting the record of another run, and after, because canceling a
     /// run first removes the specification and then looks for the record.
     fn write_record(&mut self) {
-        self.is_cancelled = self.request.is_cancelled();
+        self.is_cancelled = is_cancelled(self.request);
         if self.is_cancelled {
             return;
         }
@@ -175,7 +173,7 @@ impl<'a> Supervision<'a> {
             Ok(()) => self.is_recorded = true,
             Err(_) => self.disk_retry = Some(Instant::now() + DISK_RETRY),
         }
-        self.is_cancelled = self.request.is_cancelled();
+        self.is_cancelled = is_cancelled(self.request);
     }
 
     /// Waits until the main process has ended, or until the grace period of a stop is over.

@@ -13,19 +13,18 @@ use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{Mode, OFlags, open};
 
-use super::{PASSWORD_VARIABLE, ServerKind, ServerSettings, input, run};
+use super::{PASSWORD_VARIABLE, ServerSettings, input, run};
 use crate::runtimes::{Installed, Language};
 
-/// Runs in the major version that created the data.
-pub(super) const POSTGRES: ServerKind = ServerKind {
-    runtime: "paasmaker.server.postgres",
-    programs: Language {
-        program: "postgres",
-        install_roots: &["/usr/lib/postgresql/*/bin", "/usr/*/bin", ".local/share/mise/installs/postgres/*/bin"],
-        is_incomplete: |program| !program.with_file_name("initdb").exists(),
-        ..Language::DEFAULT
-    },
-    run: super::supervisor::run,
+/// The name under which nodes offer PostgreSQL.
+pub(super) const RUNTIME: &str = "paasmaker.server.postgres";
+
+/// How to find its versions.
+pub(super) const PROGRAMS: Language = Language {
+    program: "postgres",
+    install_roots: &["/usr/lib/postgresql/*/bin", "/usr/*/bin", ".local/share/mise/installs/postgres/*/bin"],
+    is_incomplete: |program| !program.with_file_name("initdb").exists(),
+    ..Language::DEFAULT
 };
 
 /// The name of the live data directory.
@@ -167,7 +166,7 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
     /// The names of a program's libraries are near its beginning.
     const HEAD_BYTES: u64 = 2 << 20;
 
-    if runtime != POSTGRES.runtime {
+    if runtime != RUNTIME {
         return None;
     }
 
@@ -236,9 +235,9 @@ fn toolchain_versions() -> io::Result<Vec<Installed>> {
 }
 
 fn versions_in(is_searched: fn(&PathBuf) -> bool) -> io::Result<Vec<Installed>> {
-    let mut directories = POSTGRES.programs.directories();
+    let mut directories = PROGRAMS.directories();
     directories.retain(is_searched);
-    POSTGRES.programs.installed_in(&directories)
+    PROGRAMS.installed_in(&directories)
 }
 
 /// The program for data of a major version, because newer programs cannot read older data. A toolchain takes

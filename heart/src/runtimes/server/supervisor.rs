@@ -35,11 +35,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::member::Member;
 use self::process::Postgres;
-use super::ServerSettings;
-use super::postgres::{create_data, remove_partial_copies};
+use super::postgres::{PROGRAMS, RUNTIME, create_data, remove_partial_copies};
+use super::{ServerKind, ServerSettings};
+
+/// PostgreSQL, which runs in the major version that created the data.
+pub(super) const POSTGRES: ServerKind = ServerKind { runtime: RUNTIME, programs: PROGRAMS, run };
 
 /// Runs the server until it is told to stop, or a primary's PostgreSQL ends.
-pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
+fn run(settings: ServerSettings) -> io::Result<()> {
     remove_partial_copies(&settings.data)?;
     let slot = std::env::var(SLOT_VARIABLE).ok();
     let is_joining = slot.as_deref() == Some(STANDBY_SLOT);

@@ -18,7 +18,7 @@ use super::member::{Member, log, query_failed};
 use super::primary::take_over;
 use super::process::{Mode, Postgres};
 use crate::machine::directories::WorkDirectory;
-use crate::runtimes::server::postgres::POSTGRES;
+use crate::runtimes::server::postgres;
 
 /// The file by which the heart asks for the gate.
 const NEEDS_GATE: &str = "needs-gate";
@@ -30,7 +30,7 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 fn signal_file(assigned: &AssignedInstance, directory: &WorkDirectory, name: &str) -> Option<PathBuf> {
-    (assigned.runtime.plugin.as_str() == POSTGRES.runtime).then(|| directory.temporary().join(name))
+    (assigned.runtime.plugin.as_str() == postgres::RUNTIME).then(|| directory.temporary().join(name))
 }
 
 /// The file that must be gone before an instance counts as started, if it is a PostgreSQL.
