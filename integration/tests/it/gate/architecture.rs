@@ -114,27 +114,11 @@ const ROUTER_FOLDERS: [&str; 5] = ["connections", "http", "statistics", "table",
 
 /// Folders in which some modules still import each other. Take a folder out when it has no cycle, and add none.
 const FOLDERS_WITH_CYCLES: &[&str] = &[
-    "cli/service-tools/src/directory",
-    "cli/service-tools/src/dump",
-    "common/node/src/tls",
-    "common/src/api",
-    "common/src/application",
-    "common/src/manifest",
-    "heart/src/instances/execute",
-    "heart/src/output/log_drains",
-    "heart/src/process/shim",
-    "heart/src/runtimes/server",
-    "pacemaker/console/src/pages",
-    "pacemaker/console/src/pages/administration",
-    "pacemaker/console/src/pages/new_application",
     "pacemaker/core/src/applications",
     "pacemaker/core/src/crons",
     "pacemaker/core/src/instances",
     "pacemaker/core/src/jobs",
     "pacemaker/raft/src/simulation",
-    "pacemaker/src/http",
-    "pacemaker/src/services",
-    "pacemaker/src/ssh",
 ];
 
 fn root() -> PathBuf {
