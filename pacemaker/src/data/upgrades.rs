@@ -22,6 +22,17 @@ const TASK_FAILED: u8 = 1;
 /// The time between two attempts to delete old data, which is not urgent.
 const DELETION_DELAY: Duration = Duration::from_secs(60);
 
+/// Why a step of an upgrade failed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    /// The task itself reported a failure, with this message.
+    #[error("{0}")]
+    TaskFailed(String),
+    /// Any other failure. The next attempt may succeed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// The duty to carry out upgrades.
 #[derive(Clone, Debug)]
 pub(crate) struct Upgrades(pub(crate) BackupRunner);
@@ -78,7 +89,7 @@ impl Duty for Upgrades {
         let outcome = match outcome {
             Ok(outcome) => outcome,
             // Another attempt at a task that has failed would only keep the server stopped for longer.
-            Err(error) if pending.attempt_count < TRIES && error.kind() != io::ErrorKind::InvalidData => {
+            Err(StepError::Io(error)) if pending.attempt_count < TRIES => {
                 tracing::info!(%server, %error, "could not carry out a step of an upgrade: trying again");
                 return AttemptOutcome::RetryAfter(DELAY);
             }
@@ -126,7 +137,7 @@ impl Duty for OldDataDeletions {
 }
 
 impl BackupRunner {
-    async fn take_step(&self, pending: &PendingStep) -> io::Result<UpgradeOutcome> {
+    async fn take_step(&self, pending: &PendingStep) -> Result<UpgradeOutcome, StepError> {
         let server = pending.server;
         let serves = &pending.serves;
         let upgrade = &pending.upgrade;
@@ -176,14 +187,13 @@ impl BackupRunner {
                 self.await_arrival(server).await?;
                 let context = self.context.clone();
                 let version = services::version(serves.application, &serves.service, &context).await?;
-                parse_major_version(&version).map(UpgradeOutcome::Serving)
+                Ok(UpgradeOutcome::Serving(parse_major_version(&version)?))
             }
         }
     }
 
-    /// Runs a task in a server's sandbox, and returns its output. If the task itself reports a failure, the error has
-    /// the kind `InvalidData`.
-    async fn server_task(&self, server: ApplicationId, task: &str, numbers: &[u64]) -> io::Result<String> {
+    /// Runs a task in a server's sandbox, and returns its output.
+    async fn server_task(&self, server: ApplicationId, task: &str, numbers: &[u64]) -> Result<String, StepError> {
         let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
         let words = Vec::from_iter(["task", task].into_iter().chain(numbers.iter().map(String::as_str)));
         let outcome = self.server_command(server, &words).await?.finish().await;
@@ -191,9 +201,9 @@ impl BackupRunner {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match (outcome.end.code, outcome.end.message) {
             (Some(0), _) => Ok(text(&outcome.output)),
-            (Some(TASK_FAILED), _) => Err(io::Error::new(io::ErrorKind::InvalidData, text(&outcome.errors))),
-            (_, Some(message)) => Err(io::Error::other(message)),
-            (_, None) => Err(io::Error::other("its process was killed")),
+            (Some(TASK_FAILED), _) => Err(StepError::TaskFailed(text(&outcome.errors))),
+            (_, Some(message)) => Err(io::Error::other(message).into()),
+            (_, None) => Err(io::Error::other("its process was killed").into()),
         }
     }
 }

@@ -95,6 +95,15 @@ impl ReadyClient {
     }
 }
 
+/// Why a connection ended before its first request.
+#[derive(Debug, thiserror::Error)]
+enum ArrivalError {
+    #[error("the PROXY header is malformed")]
+    MalformedProxyHeader,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// Waits until the client can send requests. If it never can, logs the reason and returns `None`.
 async fn establish(
     worker: Rc<Worker>,
@@ -104,7 +113,7 @@ async fn establish(
     let peer = accepted.remote;
     match try_establish(&worker, activity, accepted).await {
         Ok(ready) => Some(ready),
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+        Err(ArrivalError::MalformedProxyHeader) => {
             tracing::warn!(%peer, "closed a connection: a trusted client sent a malformed PROXY header");
             None
         }
@@ -120,7 +129,7 @@ async fn try_establish(
     worker: &Worker,
     activity: Arc<Activity>,
     accepted: AcceptedConnection,
-) -> io::Result<Box<ReadyClient>> {
+) -> Result<Box<ReadyClient>, ArrivalError> {
     let AcceptedConnection { mut stream, mut remote, mut scheme } = accepted;
     let mut buffered = Vec::new();
     if worker.is_trusted(remote.ip()) {
@@ -153,7 +162,7 @@ struct ProxyHeader {
 }
 
 /// Reads a PROXY header and not a byte more; bytes that look like its start may turn out to be something else.
-async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<ProxyHeader> {
+async fn read_proxy_header(stream: &mut TcpStream) -> Result<ProxyHeader, ArrivalError> {
     let mut scratch = vec![0; HEADER_MAX_BYTES];
     let mut buffered = Vec::new();
     loop {
@@ -174,7 +183,7 @@ async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<ProxyHeader> {
                 stream.read_exact(&mut scratch[..length - consumed]).await?;
                 return Ok(ProxyHeader { client, buffered: Vec::new() });
             }
-            ParseOutcome::Malformed => return Err(io::ErrorKind::InvalidInput.into()),
+            ParseOutcome::Malformed => return Err(ArrivalError::MalformedProxyHeader),
         }
     }
 }
