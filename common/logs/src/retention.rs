@@ -6,11 +6,12 @@ use std::path::Path;
 use std::{fs, io};
 
 use common::application::LogRetention;
-use common::time::Timestamp;
+use common::id::{ApplicationId, InstanceId};
+use common::time::{Span, Timestamp};
 use host::remove_if_present;
 
 use crate::segments::{Segment, segments};
-use crate::stored::StoredLog;
+use crate::stored::{OWNER_FILE, StoredLog};
 use crate::times::last_time;
 
 /// The least that a segment counts as, which limits the number of files if instances fail again and again.
@@ -54,9 +55,10 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, budget: u64) -> io:
         by_application.entry(key).or_default().push(log);
     }
 
+    let newest_damaged = report_damaged_owners(logs);
     let mut applications = Vec::new();
-    for logs in by_application.values() {
-        let retention = retention_of(logs);
+    for ((application, _), logs) in &by_application {
+        let retention = retention_of(logs, newest_damaged.get(application).copied());
         let mut sized_segments = Vec::new();
         for log in logs {
             match measure(log) {
@@ -97,10 +99,28 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, budget: u64) -> io:
     Ok(())
 }
 
-/// The most generous limits of the newest settled instance and of the instances after it.
-fn retention_of(logs: &[&StoredLog]) -> LogRetention {
+/// Warns about each log whose owner is unreadable, and returns the newest such instance of each application.
+fn report_damaged_owners(logs: &[StoredLog]) -> BTreeMap<ApplicationId, InstanceId> {
+    let mut newest_damaged = BTreeMap::new();
+    for log in logs.iter().filter(|log| log.is_owner_damaged) {
+        tracing::warn!(
+            file = %log.directory.join(OWNER_FILE).display(),
+            "could not read the limits of a log, so old lines may be kept: delete the file to use the default limits"
+        );
+        let newest = newest_damaged.entry(log.owner.application).or_insert(log.owner.instance);
+        *newest = log.owner.instance.max(*newest);
+    }
+    newest_damaged
+}
+
+/// The most generous limits of the newest settled instance and of the instances after it. If any of these limits are
+/// unreadable, only the budget of the disk applies.
+fn retention_of(logs: &[&StoredLog], newest_damaged: Option<InstanceId>) -> LogRetention {
     let owners = logs.iter().map(|log| &log.owner);
     let newest_settled = owners.clone().filter(|owner| owner.is_settled).map(|owner| owner.instance).max();
+    if newest_damaged > newest_settled {
+        return LogRetention { bytes: u64::MAX, age: Span(u64::MAX) };
+    }
 
     owners
         .filter(|owner| Some(owner.instance) >= newest_settled)

@@ -9,7 +9,7 @@ use common::time::{Span, Timestamp};
 
 use crate::times::timestamp;
 
-const OWNER_FILE: &str = "owner.json";
+pub(crate) const OWNER_FILE: &str = "owner.json";
 /// Twice the time in which a version that keeps crashing is rolled back.
 const SETTLING_TIME: Span = Span::seconds(10 * 60);
 
@@ -22,6 +22,8 @@ pub struct StoredLog {
     pub directory: PathBuf,
     /// If the instance still exists, the directory to which its log will move.
     pub moves_to: Option<PathBuf>,
+    /// True if the record of the owner exists but is unreadable, so that the limits of the log are unknown.
+    pub(crate) is_owner_damaged: bool,
 }
 
 impl StoredLog {
@@ -30,10 +32,10 @@ impl StoredLog {
         root.join(owner.application.to_string()).join(owner.instance.to_string())
     }
 
-    /// The log in the directory of an instance that exists; none if its owner has not been written.
+    /// The log in the directory of an instance that exists; none if its owner has not been written or is damaged.
     pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
-        let owner = read_owner(&directory)?;
-        Some(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory })
+        let owner = read_owner(&directory).ok()?;
+        Some(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory, is_owner_damaged: false })
     }
 
     /// The log in a directory that [`Self::path_for`] named; none if the path does not have that form.
@@ -44,7 +46,10 @@ impl StoredLog {
             instance: InstanceId(number(&directory)?),
             ..LogOwner::default()
         };
-        Some(Self { owner: read_owner(&directory).unwrap_or(owner_from_path), directory, moves_to: None })
+
+        let recorded = read_owner(&directory);
+        let is_owner_damaged = recorded.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
+        Some(Self { owner: recorded.unwrap_or(owner_from_path), directory, moves_to: None, is_owner_damaged })
     }
 
     /// The logs of one application below `root`.
@@ -91,9 +96,9 @@ impl StoredLog {
     }
 }
 
-/// None if the file is missing or damaged. The log is still readable without it.
-fn read_owner(log_directory: &Path) -> Option<LogOwner> {
-    serde_json::from_slice(&fs::read(log_directory.join(OWNER_FILE)).ok()?).ok()
+/// Fails if the file is missing or damaged. The log is still readable without it.
+fn read_owner(log_directory: &Path) -> io::Result<LogOwner> {
+    Ok(serde_json::from_slice(&fs::read(log_directory.join(OWNER_FILE))?)?)
 }
 
 /// Records the owner of a log, unless that has been done. Creates the log's directory, but not its parent, so that a
@@ -102,7 +107,7 @@ fn read_owner(log_directory: &Path) -> Option<LogOwner> {
 /// # Errors
 /// If the disk fails, or the parent does not exist.
 pub fn write_owner(log_directory: &Path, owner: &LogOwner) -> io::Result<()> {
-    if read_owner(log_directory).as_ref() == Some(owner) {
+    if read_owner(log_directory).is_ok_and(|recorded| recorded == *owner) {
         return Ok(());
     }
 

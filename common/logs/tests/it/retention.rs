@@ -85,3 +85,30 @@ fn lower_limits_apply_only_after_their_release_has_run_for_a_while() {
     assert_eq!(segments_left(&logs[0]), [3]);
     assert!(StoredLog::at(logs[1].directory.clone()).unwrap().owner.is_settled);
 }
+
+#[test]
+fn log_with_a_damaged_owner_is_limited_only_by_the_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = daily_log(&root, &owner(1, 1), 1..4).directory;
+    std::fs::write(directory.join("owner.json"), "{").unwrap();
+    let logs = [StoredLog::at(directory).unwrap()];
+
+    enforce_retention(&logs, Timestamp(100 * DAY), u64::MAX).unwrap();
+    assert_eq!(segments_left(&logs[0]), [0, 1, 2]);
+
+    enforce_retention(&logs, Timestamp(100 * DAY), STORED).unwrap();
+    assert_eq!(segments_left(&logs[0]), [2]);
+}
+
+#[test]
+fn limits_of_a_newer_release_apply_to_a_log_with_a_damaged_owner() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = daily_log(&root, &owner(1, 1), 1..4).directory;
+    std::fs::write(directory.join("owner.json"), "{").unwrap();
+    let logs = [StoredLog::at(directory).unwrap(), daily_log(&root, &owner(1, 2), 99..100)];
+
+    enforce_retention(&logs, Timestamp(100 * DAY), u64::MAX).unwrap();
+
+    assert!(!logs[0].directory.exists());
+    assert_eq!(segments_left(&logs[1]), [0]);
+}
