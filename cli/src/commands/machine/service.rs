@@ -40,8 +40,8 @@ pub(super) fn check_systemd() -> CommandResult {
 /// Refuses a service with flags or variables that the steps would not see. Its node might look like an empty machine.
 pub(super) fn check_settings() -> CommandResult {
     let unit = systemctl(&["show", "--property=ExecStart,Environment"])?;
-    // The file is optional.
-    let file = fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default();
+    let file = read_environment(Path::new(ENVIRONMENT_FILE))
+        .map_err(|error| CommandError::file(format!("read {ENVIRONMENT_FILE}"), &error))?;
     match hidden_setting(&format!("{unit}\n{file}")) {
         Some(key) => {
             let reason = format!("its unit or {ENVIRONMENT_FILE} sets `{key}`");
@@ -49,6 +49,15 @@ pub(super) fn check_settings() -> CommandResult {
             Err(error.next(format!("move that setting to {CONFIGURATION_FILE}")))
         }
         None => Ok(()),
+    }
+}
+
+/// The text of the service's environment file, which is optional.
+fn read_environment(file: &Path) -> io::Result<String> {
+    match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        // A comment in another encoding must not hide the settings.
+        bytes => Ok(String::from_utf8_lossy(&bytes?).into_owned()),
     }
 }
 
@@ -293,6 +302,19 @@ mod tests {
         exempt_from_needrestart(&file).unwrap();
         remove_needrestart_rule(&file).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "# edited");
+    }
+
+    #[test]
+    fn environment_file_counts_as_empty_only_if_it_is_missing() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("environment");
+        fs::write(&file, b"# Schl\xfcssel\nPM_DATA_DIR=/srv\n").unwrap();
+
+        let text = read_environment(&file).unwrap();
+
+        assert_eq!(hidden_setting(&text).as_deref(), Some("data_dir"));
+        assert_eq!(read_environment(&root.path().join("missing")).unwrap(), "");
+        assert!(read_environment(root.path()).is_err());
     }
 
     #[test]
