@@ -25,9 +25,21 @@ pub(crate) fn running_where(heart: &Path, is_wanted: fn(&Path) -> bool) -> Vec<P
     heart::run_directories(heart)
         .iter()
         .filter(|directory| is_wanted(directory))
-        .filter_map(|directory| ProcessRecord::read(directory).ok().flatten())
+        .filter_map(|directory| read_or_report(directory))
         .filter(|record| record.shim.is_alive())
         .collect()
+}
+
+/// The record of a run. A damaged record is reported and skipped, so that the other runs can still be stopped.
+fn read_or_report(directory: &Path) -> Option<ProcessRecord> {
+    ProcessRecord::read(directory).unwrap_or_else(|error| {
+        tracing::warn!(
+            %error,
+            directory = %directory.display(),
+            "could not read the record of a process: it may still be running"
+        );
+        None
+    })
 }
 
 /// Asks all processes to stop, and waits until they have; their grace period limits the wait.
