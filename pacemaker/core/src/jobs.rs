@@ -18,6 +18,7 @@ pub(crate) mod run;
 mod silence;
 mod steps;
 pub(crate) mod story;
+mod waits;
 
 pub(crate) use self::build::plan_build;
 pub(crate) use self::failure::job_failure;

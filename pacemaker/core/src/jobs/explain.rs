@@ -131,7 +131,7 @@ impl State {
         let Some(context) = StepContext::of(self, record) else {
             return Vec::new();
         };
-        context.step().map(|step| step.waits(&context, reports)).unwrap_or_default()
+        super::waits::describe_step(&context, reports)
     }
 
     /// Instances of a version that are not running yet.

@@ -1,15 +1,14 @@
-//! The meaning of each step of a job, in one place each: how it begins, when it is done, what follows, and what it
-//! waits for.
+//! The meaning of each step of a job, in one place each: how it begins, when it is done, and what follows.
 //!
 //! [`Transition::settle`] runs at the end of every command that changed an application. Steps whose condition is in
 //! the state succeed there, in the same entry of the log. Only steps that depend on reports of routers need
 //! [`Action::CompleteStep`].
 
 mod run;
-mod services;
-mod start;
+pub(crate) mod services;
+pub(crate) mod start;
 mod stop;
-mod switch;
+pub(crate) mod switch;
 
 use common::api::VersionState;
 use common::application::VersionSpec;
@@ -19,7 +18,6 @@ use common::protocol::{Feature, ProtocolVersion};
 
 use crate::action::Action;
 use crate::instances::{Level, has_reached};
-use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
@@ -45,14 +43,6 @@ pub(crate) trait StepLogic: Sync {
     fn may_complete(&self, _context: &StepContext<'_>) -> bool {
         false
     }
-
-    /// True if the step may end once every router uses its routing table.
-    fn is_confirmed(&self, _context: &StepContext<'_>, _new_plan: &PlanBuilder<'_>) -> bool {
-        true
-    }
-
-    /// Describes for users what the step waits for.
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String>;
 }
 
 /// The meaning of a step in a job of this kind.
@@ -90,10 +80,6 @@ struct NoOpStep;
 impl StepLogic for NoOpStep {
     fn is_met(&self, _: &StepContext<'_>) -> bool {
         true
-    }
-
-    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        Vec::new()
     }
 }
 
@@ -177,16 +163,11 @@ impl<'a> StepContext<'a> {
         Some(Self { state, application, version, record })
     }
 
-    /// The meaning of the current step.
-    pub(crate) fn step(&self) -> Option<&'static dyn StepLogic> {
-        Some(step_logic(self.record.job.kind, self.record.step()?))
-    }
-
-    fn instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
+    pub(crate) fn instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
         self.state.instances_of(self.version)
     }
 
-    fn all_instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
+    pub(crate) fn all_instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
         let state = self.state;
         self.application.versions.values().flat_map(|version| state.instances_of(version))
     }
@@ -196,11 +177,23 @@ impl<'a> StepContext<'a> {
 pub(crate) fn plan_step(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let switch = application.switch?;
     let context = StepContext::of(new_plan.state, new_plan.state.running_job(application)?)?;
-    let step = context.step()?;
+    let step = context.record.step()?;
     let is_due = new_plan.is_acknowledged(switch.generation)
-        && step.may_complete(&context)
-        && step.is_confirmed(&context, new_plan);
-    is_due.then_some(Action::CompleteStep { job: context.record.job.id, step: context.record.step()? })
+        && may_complete(&context, step)
+        && (step != StepName::Drain || has_drained(&context, new_plan));
+    is_due.then_some(Action::CompleteStep { job: context.record.job.id, step })
+}
+
+/// True if the previous version has no requests in flight, or the switch has waited long enough for them.
+fn has_drained(context: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
+    let is_overdue =
+        switch_deadline(context.state, context.application).is_some_and(|deadline| new_plan.now >= deadline);
+    is_overdue || switch::previous_instances(context).into_iter().all(|instance| new_plan.is_drained(instance))
+}
+
+/// True if a step waits for routers, and the state allows it to end.
+fn may_complete(context: &StepContext<'_>, step: StepName) -> bool {
+    step_logic(context.record.job.kind, step).may_complete(context)
 }
 
 impl Transition<'_> {
@@ -249,7 +242,7 @@ impl Transition<'_> {
         }
 
         let step = step_logic(record.job.kind, name);
-        if !StepContext::of(self.state, record).is_some_and(|context| step.may_complete(&context)) {
+        if !StepContext::of(self.state, record).is_some_and(|context| may_complete(&context, name)) {
             return Err(stale(format!("job {id} cannot complete that step yet")));
         }
 

@@ -5,7 +5,6 @@ use common::protocol::Feature;
 
 use super::{StepContext, StepLogic};
 use crate::instances::is_type_settled;
-use crate::node_reports::NodeReports;
 use crate::records::applications::{Version, VersionGoal, VersionTarget};
 use crate::records::definitions::TransferStage;
 use crate::records::updates::UpdateStage;
@@ -29,10 +28,6 @@ impl StepLogic for Provide {
 
         context.version.credentials.is_some() && missing_data(context).is_none()
     }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        vec![missing_data(context).unwrap_or_else(|| wait_message("made"))]
-    }
 }
 
 /// Waits until each service of an application that is about to be deleted has a final backup.
@@ -45,14 +40,6 @@ impl StepLogic for BackUp {
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.application.awaited_backups().next().is_none()
-    }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        context
-            .application
-            .awaited_backups()
-            .map(|service| format!("a final backup of `{service}` is being made"))
-            .collect()
     }
 }
 
@@ -74,15 +61,6 @@ impl StepLogic for BackUpFirst {
             update.stage > UpdateStage::BackingUp && application.current_version().is_none_or(are_servers_settled)
         })
     }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let text = match context.application.update.map(|update| update.stage) {
-            Some(UpdateStage::Preparing | UpdateStage::Waiting) => "one-off commands, crons and backups must end first",
-            Some(UpdateStage::Stopping) => "the application is stopping, and requests wait",
-            _ => "the data is being backed up, and requests wait",
-        };
-        vec![text.to_owned()]
-    }
 }
 
 /// Waits until all services of a deleted application are removed.
@@ -92,19 +70,11 @@ impl StepLogic for Remove {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.application.services.is_empty()
     }
-
-    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        vec![wait_message("removed")]
-    }
 }
 
 /// The missing data that a user must restore first.
-fn missing_data(context: &StepContext<'_>) -> Option<String> {
+pub(crate) fn missing_data(context: &StepContext<'_>) -> Option<String> {
     context.state.check_data(context.application, context.version).err().map(|rejection| rejection.message)
-}
-
-fn wait_message(action: &str) -> String {
-    format!("its services are being {action}; if this takes long, the leader's `pm.log` says why")
 }
 
 /// Waits until the data of another application, or of a deleted application, is in place (`definition::transfer`).
@@ -126,17 +96,5 @@ impl StepLogic for CopyData {
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         !context.state.transfers.contains_key(&context.application.id) && !context.application.is_resuming
-    }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let transfer = context.state.transfers.get(&context.application.id);
-        let progress = transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?)));
-        let line = match progress {
-            Some((TransferStage::BackingUp, service)) => format!("`{service}` of the original is being backed up"),
-            Some((TransferStage::Restoring, service)) => format!("`{service}` is being restored"),
-            Some(_) => "the original is stopping".to_owned(),
-            None => "the instances are starting, or the original's jobs, commands and crons must end first".to_owned(),
-        };
-        vec![line]
     }
 }

@@ -6,12 +6,9 @@
 
 use common::api::VersionState;
 use common::application::InstanceTypeSpec;
-use common::job::waiting_for_builds;
 
 use super::{StepContext, StepLogic};
 use crate::instances::Level;
-use crate::jobs::build::builds_ahead;
-use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::health::PageCheck;
 use crate::transition::Transition;
@@ -22,21 +19,6 @@ pub(crate) struct Prepare;
 impl StepLogic for Prepare {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.version.package.is_some()
-    }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let Some(builder) = context.record.builder else {
-            return vec!["no live node can run the prepare commands: start a heart".to_owned()];
-        };
-        let node = context.state.describe_node(builder);
-        let job = context.record.job.id;
-
-        let earlier_builds = builds_ahead(context.state, job, builder);
-        if !earlier_builds.is_empty() {
-            return vec![waiting_for_builds(&node, &earlier_builds)];
-        }
-
-        vec![format!("{node} runs the prepare commands; follow them with `pm job follow {job}`")]
     }
 }
 
@@ -55,29 +37,14 @@ impl StepLogic for Release {
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.end_scrubbing(target);
     }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        if let Some(builder) = context.record.builder {
-            let node = context.state.describe_node(builder);
-            let job = context.record.job.id;
-            return vec![format!("{node} runs the release commands; follow them with `pm job follow {job}`")];
-        }
-
-        if context.state.awaits_scrub_servers(context.application, context.version) {
-            return vec!["the private images start, so that the scrubbing command can reach them".to_owned()];
-        }
-
-        vec!["no live node can run the release commands: start a heart".to_owned()]
-    }
 }
 
 /// Sets the version's goal to running, and waits until the planner has chosen a node for every instance.
 pub(crate) struct PlaceInstances;
 
-impl PlaceInstances {
-    fn lacks_instances(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
-        context.state.desired_type(context.application, context.version, spec).missing > 0
-    }
+/// True while a type of the job's version has fewer instances than it needs.
+pub(crate) fn lacks_instances(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
+    context.state.desired_type(context.application, context.version, spec).missing > 0
 }
 
 impl StepLogic for PlaceInstances {
@@ -97,16 +64,7 @@ impl StepLogic for PlaceInstances {
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        !context.version.types().any(|spec| Self::lacks_instances(context, spec))
-    }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        context
-            .version
-            .types()
-            .filter(|spec| Self::lacks_instances(context, spec))
-            .flat_map(|spec| context.state.describe_nodes(context.application, context.version, spec))
-            .collect()
+        !context.version.types().any(|spec| lacks_instances(context, spec))
     }
 }
 
@@ -125,10 +83,6 @@ impl StepLogic for Register {
             version.state = VersionState::Ready;
         }
     }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        context.state.waits_for_instances(context.version, reports)
-    }
 }
 
 /// Waits until the processes have started.
@@ -137,10 +91,6 @@ pub(crate) struct Start;
 impl StepLogic for Start {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.has_reached(Level::Started)
-    }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        context.state.waits_for_instances(context.version, reports)
     }
 }
 
@@ -155,13 +105,5 @@ impl StepLogic for Healthy {
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
         change.set_version_state(target.application, target.version, VersionState::Running);
-    }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        let mut lines = context.state.waits_for_instances(context.version, reports);
-        if context.application.page_check.is_some() {
-            lines.push("`GET /` must work if it does in the current release".to_owned());
-        }
-        lines
     }
 }

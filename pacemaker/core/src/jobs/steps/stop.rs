@@ -6,16 +6,10 @@ use common::instance::InstanceGoal;
 
 use super::{StepContext, StepLogic};
 use crate::instances::{has_no_process, is_silent};
-use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::instances::Instance;
 use crate::state::State;
 use crate::transition::Transition;
-
-/// One sentence for each instance of the job's version.
-fn instance_sentences(context: &StepContext<'_>) -> Vec<String> {
-    context.instances().map(|instance| context.state.instance_sentence(instance)).collect()
-}
 
 /// Withdraws a version's instances from the table, and waits for their last requests.
 pub(crate) struct Withdraw;
@@ -31,10 +25,6 @@ impl StepLogic for Withdraw {
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.instances().all(|instance| !instance.assigned || instance.goal == InstanceGoal::Registered)
-    }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        context.state.waits_for_instances(context.version, reports)
     }
 }
 
@@ -60,10 +50,6 @@ impl StepLogic for Stop {
             change.set_version_state(target.application, target.version, VersionState::Ready);
         }
     }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        instance_sentences(context)
-    }
 }
 
 /// Removes a version's instances from their nodes.
@@ -78,10 +64,6 @@ impl StepLogic for Deregister {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.instances().all(|instance| !instance.assigned && is_silent(context.state, instance))
     }
-
-    fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        instance_sentences(context)
-    }
 }
 
 /// Withdraws everything of a deleted application, and waits for its last requests.
@@ -95,10 +77,6 @@ impl StepLogic for Abandon {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.all_instances().all(|instance| !instance.assigned)
     }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        describe_all_instances(context, reports)
-    }
 }
 
 /// Waits until hearts have removed everything of a deleted application.
@@ -108,14 +86,6 @@ impl StepLogic for AwaitRemoval {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         context.all_instances().all(|instance| is_left_behind(context.state, instance))
     }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        describe_all_instances(context, reports)
-    }
-}
-
-fn describe_all_instances(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-    context.all_instances().flat_map(|instance| context.state.describe_instance(instance, reports)).collect()
 }
 
 /// True for a removed instance that remains on a silent node. The heart removes it when the node comes back. An

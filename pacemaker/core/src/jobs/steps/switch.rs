@@ -14,8 +14,6 @@ use common::time::Timestamp;
 
 use super::{StepContext, StepLogic};
 use crate::instances::Level;
-use crate::node_reports::NodeReports;
-use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, SwitchPhase, Version, VersionTarget};
 use crate::state::State;
 use crate::transition::Transition;
@@ -26,7 +24,7 @@ pub(crate) fn switch_deadline(state: &State, application: &Application) -> Optio
     Some(application.switch?.since.after(limit))
 }
 
-fn is_in_phase(context: &StepContext<'_>, phase: SwitchPhase) -> bool {
+pub(crate) fn is_in_phase(context: &StepContext<'_>, phase: SwitchPhase) -> bool {
     context.application.switch.is_some_and(|switch| switch.phase == phase)
 }
 
@@ -37,17 +35,9 @@ fn is_first_version(context: &StepContext<'_>) -> bool {
 }
 
 /// The version that the switch replaces.
-fn previous_version<'a>(context: &StepContext<'a>) -> Option<&'a Version> {
+pub(crate) fn previous_version<'a>(context: &StepContext<'a>) -> Option<&'a Version> {
     let number = context.application.switch?.from?;
     context.application.versions.get(&number)
-}
-
-/// Describes the routers that have not acknowledged the routing table of the current phase.
-fn waits_for_routers(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-    let Some(switch) = context.application.switch else {
-        return Vec::new();
-    };
-    context.state.waits_for_routers(switch.generation, reports)
 }
 
 /// Waits until every live router sends requests to both versions.
@@ -65,12 +55,6 @@ impl StepLogic for Route {
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
         // All instances of the new version must still serve, so that the table always has enough instances.
         is_in_phase(context, SwitchPhase::Both) && context.has_reached(Level::Healthy)
-    }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        let mut lines = context.state.waits_for_instances(context.version, reports);
-        lines.extend(waits_for_routers(context, reports));
-        lines
     }
 }
 
@@ -94,31 +78,14 @@ impl StepLogic for Promote {
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
         is_in_phase(context, SwitchPhase::OnlyNew)
     }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        if !is_in_phase(context, SwitchPhase::Handover) {
-            return waits_for_routers(context, reports);
-        }
-
-        let state = context.state;
-        let mut lines =
-            vec!["the new release is taking over the exclusive types, and requests to them wait".to_owned()];
-        for version in previous_version(context).into_iter().chain([context.version]) {
-            for instance in state.instances_of(version).filter(|instance| state.is_exclusive(instance)) {
-                lines.push(state.instance_sentence(instance));
-            }
-        }
-        lines
-    }
 }
 
 /// Waits until no request is in flight that a stop could interrupt.
 pub(crate) struct Drain;
 
-impl Drain {
-    fn previous_instances(context: &StepContext<'_>) -> Vec<InstanceId> {
-        previous_version(context).into_iter().flat_map(|version| &version.instances).copied().collect()
-    }
+/// The instances of the version that the switch replaces.
+pub(crate) fn previous_instances(context: &StepContext<'_>) -> Vec<InstanceId> {
+    previous_version(context).into_iter().flat_map(|version| &version.instances).copied().collect()
 }
 
 impl StepLogic for Drain {
@@ -132,22 +99,6 @@ impl StepLogic for Drain {
 
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
         is_in_phase(context, SwitchPhase::Draining)
-    }
-
-    fn is_confirmed(&self, context: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
-        let is_overdue =
-            switch_deadline(context.state, context.application).is_some_and(|deadline| new_plan.now >= deadline);
-        is_overdue || Self::previous_instances(context).into_iter().all(|instance| new_plan.is_drained(instance))
-    }
-
-    fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        let Some(switch) = context.application.switch else {
-            return Vec::new();
-        };
-
-        let mut lines = context.state.waits_for_drain(&Self::previous_instances(context), switch.since, reports);
-        lines.extend(waits_for_routers(context, reports));
-        lines
     }
 }
 
@@ -163,10 +114,6 @@ impl StepLogic for Retire {
         // `begin` has done everything: the job does not wait for the watch window.
         true
     }
-
-    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        Vec::new()
-    }
 }
 
 /// The last step of an observed deployment. It frees the application, and `procedures::first_start` ends the step.
@@ -179,9 +126,5 @@ impl StepLogic for Observe {
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {
         false
-    }
-
-    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        vec!["the leader loads the first page, and looks for new databases".to_owned()]
     }
 }
