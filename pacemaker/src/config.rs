@@ -10,8 +10,8 @@ use common::node::NodeDescription;
 use common::public_url::RouterPorts;
 use node::tls::Tls;
 use pacemaker_console::Manual;
-use pacemaker_core::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::command::JoinTokenRecord;
+use pacemaker_core::limits::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::records::cluster::ClusterSettings;
 
 use crate::auth::authority::Authority;

@@ -38,7 +38,8 @@ use futures_util::{StreamExt as _, stream};
 use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordBackup};
-use pacemaker_core::data::DueOrder;
+use pacemaker_core::data::backups::pending_orders;
+use pacemaker_core::data::jobs::{self, DueOrder, job_of_order};
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
@@ -136,7 +137,7 @@ impl Duty for BackupRunner {
                 PendingOrder { is_half_done: due.order.is_switching(), due, attempt_count: 0, tried: Vec::new() };
             (key, pending)
         };
-        state.pending_orders().into_iter().map(task_for).collect()
+        pending_orders(state).into_iter().map(task_for).collect()
     }
 
     async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
@@ -146,7 +147,7 @@ impl Duty for BackupRunner {
 
         let has_ended = |state: &State| {
             // If the note about a step of a move took long to commit, that step must not be repeated.
-            let order = state.pending_order(due.application, &due.service, due.order.order);
+            let order = jobs::pending_order(state, due.application, &due.service, due.order.order);
             order.is_none_or(|order| order.moves() != due.order.moves()).then_some(())
         };
         let outcome = tokio::select! {
@@ -231,7 +232,7 @@ impl BackupRunner {
 
     /// Adds a line to the log of an order's job.
     async fn log(&self, due: &DueOrder, line: &str) {
-        let job = |state: &State| state.job_of_order(due.application, &due.service, Some(due.order.order));
+        let job = |state: &State| job_of_order(state, due.application, &due.service, Some(due.order.order));
         if let Some(job) = self.context.read(job) {
             self.logs.add_line(job, &format!("{line}\n")).await;
         }

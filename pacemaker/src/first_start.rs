@@ -10,7 +10,10 @@ use common::id::{ApplicationId, JobId};
 use common::plan::PlanItem;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ContinueFirstStart, KeepPaths};
-use pacemaker_core::procedures::first_start::{DueVisit, Remedy, not_kept};
+use pacemaker_core::procedures::first_start::{Remedy, not_kept};
+use pacemaker_views::kept_paths;
+use pacemaker_views::procedures::first_start::{self, DueVisit, due_first_starts};
+use pacemaker_views::releases::overrides;
 use tokio::time::Instant;
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
@@ -33,20 +36,21 @@ impl Duty for FirstStarts {
     const POLL_DELAY: Duration = Duration::from_millis(10);
 
     fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
-        state.due_first_starts().into_iter().chain(state.due_searches()).map(|job| (job, job)).collect()
+        due_first_starts(state).into_iter().chain(kept_paths::due_searches(state)).map(|job| (job, job)).collect()
     }
 
     async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
         let api = &*self.0;
         let job = *job;
-        let command = match api.replica.read(|state| (state.correction(job), state.due_visit(job))) {
-            (Some(correction), _) => Command::ContinueFirstStart(correction),
-            (None, Some(due)) => Command::ContinueFirstStart(observe(api, job, &due).await),
-            (None, None) => match search_data(api, job).await {
-                Some(command) => command,
-                None => return AttemptOutcome::Done,
-            },
-        };
+        let command =
+            match api.replica.read(|state| (first_start::correction(state, job), first_start::due_visit(state, job))) {
+                (Some(correction), _) => Command::ContinueFirstStart(correction),
+                (None, Some(due)) => Command::ContinueFirstStart(observe(api, job, &due).await),
+                (None, None) => match search_data(api, job).await {
+                    Some(command) => command,
+                    None => return AttemptOutcome::Done,
+                },
+            };
 
         match propose_as_platform(&api.proposer, command).await {
             Ok(()) => AttemptOutcome::Done,
@@ -89,9 +93,12 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
         ticker.tick().await;
         // This fails only if the leadership is lost, which also ends this duty.
         let reports = api.leader.local_reports().await.unwrap_or_default();
-        let (created, has_reports) = api
-            .replica
-            .read(|state| (state.created_paths(id, guessed_paths, &reports), state.has_reports_of(id, &reports)));
+        let (created, has_reports) = api.replica.read(|state| {
+            (
+                kept_paths::created_paths(state, id, guessed_paths, &reports),
+                kept_paths::has_reports_of(state, id, &reports),
+            )
+        });
         if let Some(command) = created {
             check_new_paths(api, Some(id), &command.paths).await.map_err(|failure| failure.detail().to_owned())?;
             return Ok(Some(command));
@@ -114,7 +121,7 @@ async fn unused_databases(api: &Api, id: ApplicationId) -> Vec<String> {
         let variables = state
             .applications()
             .get(&id)
-            .map(|application| state.service_variables(application, application.current_version()));
+            .map(|application| overrides::service_variables(state, application, application.current_version()));
 
         let mut warnings = Vec::new();
         for size in sizes.iter().filter(|size| size.is_unused) {

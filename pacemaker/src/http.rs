@@ -98,9 +98,11 @@ use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use node::tls::Tls;
 use pacemaker_core::command::Command;
-use pacemaker_core::protection::Policy;
 use pacemaker_raft::peer::Peers;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::protection::policy::Policy;
+use pacemaker_views::routes::addresses;
+use pacemaker_views::routes::table::api_hostname;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -285,8 +287,8 @@ impl Api {
     /// The address at which users and forges reach a path of the API or the console.
     fn public_url(&self, path: &str) -> String {
         let url = self.read(|state| {
-            let host = state.api_hostname().unwrap_or_default();
-            state.addresses(self.routers).url(&host)
+            let host = api_hostname(state).unwrap_or_default();
+            addresses::addresses(state, self.routers).url(&host)
         });
         format!("{}{path}", url.trim_end_matches('/'))
     }

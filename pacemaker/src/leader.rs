@@ -27,11 +27,13 @@ use common::assignment::Report;
 use common::id::NodeId;
 use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
-use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_raft::peer::{PeerResponse, Request};
 use pacemaker_raft::{Proposer, Replica, Status};
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::plan::Planner;
+use pacemaker_views::plan_builder::reachability;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -396,7 +398,7 @@ impl LeaderLoop {
     fn plan(&mut self, now: Timestamp) -> Act {
         self.latest.begin_pass(now);
         let computed_at = self.replica.applied();
-        self.replica.read(|state| self.latest.reports.remember_unreachable(state, now));
+        self.replica.read(|state| reachability::remember_unreachable(&mut self.latest.reports, state, now));
 
         let reported = std::mem::take(&mut self.latest.reported);
         let actions = self.replica.read(|state| self.planner.plan_after(state, &self.latest.reports, &reported, now));
@@ -431,7 +433,7 @@ impl LeaderLoop {
     fn count_outdated(&self) {
         let now = self.replica.now();
         let count = if self.leadership.is_some() {
-            self.replica.read(|state| state.outdated(&self.latest.reports, now).len())
+            self.replica.read(|state| outdated::outdated(state, &self.latest.reports, now).len())
         } else {
             0
         };

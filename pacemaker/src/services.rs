@@ -38,9 +38,10 @@ use common::manifest::service::runs_in_image;
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
+use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
-use pacemaker_core::services::Source;
+use pacemaker_views::services;
 use serde_json::{Map, Value};
 
 use crate::auth::sealing::Sealer;
@@ -321,7 +322,7 @@ fn request_for(
 ) -> io::Result<ServiceRequest> {
     let ClusterContext { replica, sealer, .. } = context;
     let managed = ManagedService { replica, sealer, owner: application.id, service };
-    let source = replica.read(|state| state.source_of(application.id, service));
+    let source = replica.read(|state| service_kinds::source_of(state, application.id, service));
     let is_managed = matches!(source, Source::Own(_));
 
     let offer = match source {
@@ -335,7 +336,7 @@ fn request_for(
         Source::Serverless | Source::Borrowed(_) | Source::Gone => None,
     };
 
-    let passwords = application.passwords();
+    let passwords = services::passwords(application);
     Ok(ServiceRequest {
         owner: application.id,
         name: application.name.clone(),

@@ -24,14 +24,17 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::manifest::runtime;
 use common::node::{NodeDescription, Role};
 use common::time::{Span, Timestamp};
+use pacemaker_core::State;
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     Act, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RegisterNode,
 };
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
-use pacemaker_core::{Planner, State};
-
 use pacemaker_core::records::cluster::ClusterSettings;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::plan::Planner;
+use pacemaker_views::routes::table::routes_since;
 
 /// Failure domains; as many as a cell of 5,000 nodes has racks.
 const ZONE_COUNT: u64 = 50;
@@ -83,7 +86,7 @@ fn main() {
     println!("change_us {:.1}", costs.iter().sum::<f64>());
 
     println!("tick_us {:.1}", bench.tick_cost(Bench::plan));
-    let plan_without_cache = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.reports, bench.now);
+    let plan_without_cache = |bench: &mut Bench| pacemaker_views::plan::plan(&bench.state, &bench.reports, bench.now);
     println!("plain_tick_us {:.1}", bench.tick_cost(plan_without_cache));
 }
 
@@ -215,7 +218,7 @@ impl Bench {
     }
 
     fn reports(&self, node: NodeId) -> Vec<InstanceReport> {
-        let assignment = self.state.assignment(node, 1).unwrap();
+        let assignment = assignment::assignment(&self.state, node, 1).unwrap();
         (20_000..)
             .zip(assignment.instances)
             .map(|(port, assigned)| InstanceReport {
@@ -245,7 +248,8 @@ impl Bench {
 
             let before = self.state.applied();
             self.settle(deadline);
-            let busy_jobs = self.state.jobs(None, None, usize::MAX).iter().filter(|job| !job.state.is_final()).count();
+            let busy_jobs =
+                jobs::jobs(&self.state, None, None, usize::MAX).iter().filter(|job| !job.state.is_final()).count();
             let is_settled = busy_jobs == 0 && self.state.applied() == before;
             if is_settled || Instant::now() >= deadline {
                 assert_eq!(busy_jobs, 0, "some jobs did not end in time");
@@ -288,7 +292,7 @@ impl Bench {
                 spent[1].push(applying);
 
                 let started = Instant::now();
-                std::hint::black_box(self.state.assignment(node, 1));
+                std::hint::black_box(assignment::assignment(&self.state, node, 1));
                 spent[2].push(started.elapsed());
                 let started = Instant::now();
                 self.show_routes(routes_before);
@@ -326,7 +330,7 @@ impl Bench {
     }
 
     fn show_routes(&self, after: Generation) {
-        for (_, routes) in self.state.routes_since(after) {
+        for (_, routes) in routes_since(&self.state, after) {
             std::hint::black_box(routes.clone());
         }
     }

@@ -5,10 +5,17 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
+use crate::instances::goals::{self, change_goal};
+use crate::instances::{observe, placing};
+use crate::jobs::build::{assign_build, fail_build, finish_build};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::silence;
 use crate::records::outcome::{Outcome, Rejection};
+use crate::releases::auto_rollback;
+use crate::releases::warm::end_warm;
 use crate::state::State;
 use crate::transition::Transition;
+use crate::{job_steps, toolchains};
 
 /// Applies the leader's plan. Each action is checked again, and stale actions are skipped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,7 +39,7 @@ impl LogCommand for Act {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let mut rejected = Vec::new();
         for (position, action) in (0_u32..).zip(&self.actions) {
-            if let Err(rejection) = change.perform(action) {
+            if let Err(rejection) = perform(change, action) {
                 rejected.push((position, rejection));
             }
         }
@@ -40,51 +47,29 @@ impl LogCommand for Act {
     }
 }
 
-impl Action {
-    fn needs(&self) -> Option<Feature> {
-        if let Self::AutoRollback { .. } = self {
-            return Some(Feature::AutomaticRollbacks);
+fn perform(change: &mut Transition<'_>, action: &Action) -> Result<(), Rejection> {
+    match action {
+        Action::MarkSilent { node, role, reported } => silence::mark_silent(change, *node, *role, *reported),
+        Action::MarkHeard { node, role } => silence::mark_heard(change, *node, *role),
+        Action::Observe { instance, generation, assignment, seen } => {
+            observe::observe(change, *instance, *generation, *assignment, seen)
         }
-        if let Self::PinTools { .. } = self {
-            return Some(Feature::Toolchains);
+        Action::Forget { instance, generation } => goals::forget_instance(change, *instance, *generation),
+        Action::PresumeStopped { instance, generation } => goals::presume_stopped(change, *instance, *generation),
+        Action::AssignBuild { job, node, instead_of } => assign_build(change, *job, *node, *instead_of),
+        Action::PinTools { job, node, tools } => toolchains::pin_tools(change, *job, *node, tools),
+        Action::FinishBuild { job, node, package } => finish_build(change, *job, *node, package),
+        Action::FailBuild { job, node, failure } => fail_build(change, *job, *node, failure),
+        Action::Place { application, version, instance_type, node } => {
+            placing::place(change, *application, *version, instance_type, *node)
         }
-
-        let Self::Observe { seen, .. } = self else {
-            return None;
-        };
-        if seen.is_overloaded {
-            return Some(Feature::Overload);
-        }
-        let has_readiness = seen.unreachable.is_some() || seen.unready.is_some();
-        has_readiness.then_some(Feature::Readiness)
-    }
-}
-
-impl Transition<'_> {
-    fn perform(&mut self, action: &Action) -> Result<(), Rejection> {
-        match action {
-            Action::MarkSilent { node, role, reported } => self.mark_silent(*node, *role, *reported),
-            Action::MarkHeard { node, role } => self.mark_heard(*node, *role),
-            Action::Observe { instance, generation, assignment, seen } => {
-                self.observe(*instance, *generation, *assignment, seen)
-            }
-            Action::Forget { instance, generation } => self.forget_instance(*instance, *generation),
-            Action::PresumeStopped { instance, generation } => self.presume_stopped(*instance, *generation),
-            Action::AssignBuild { job, node, instead_of } => self.assign_build(*job, *node, *instead_of),
-            Action::PinTools { job, node, tools } => self.pin_tools(*job, *node, tools),
-            Action::FinishBuild { job, node, package } => self.finish_build(*job, *node, package),
-            Action::FailBuild { job, node, failure } => self.fail_build(*job, *node, failure),
-            Action::Place { application, version, instance_type, node } => {
-                self.place(*application, *version, instance_type, *node)
-            }
-            Action::SetGoal { instance, generation, goal } => self.change_goal(*instance, *generation, *goal),
-            Action::Withdraw { instance, generation } => self.withdraw(*instance, *generation),
-            Action::BeginDrain { instance, generation } => self.begin_drain(*instance, *generation),
-            Action::Restore { instance, generation } => self.restore(*instance, *generation),
-            Action::Unassign { instance, generation } => self.unassign(*instance, *generation),
-            Action::CompleteStep { job, step } => self.complete_step(*job, *step),
-            Action::AutoRollback { application, from } => self.auto_rollback(*application, *from),
-            Action::EndWarm { application, version, until } => self.end_warm(*application, *version, *until),
-        }
+        Action::SetGoal { instance, generation, goal } => change_goal(change, *instance, *generation, *goal),
+        Action::Withdraw { instance, generation } => goals::withdraw(change, *instance, *generation),
+        Action::BeginDrain { instance, generation } => goals::begin_drain(change, *instance, *generation),
+        Action::Restore { instance, generation } => goals::restore(change, *instance, *generation),
+        Action::Unassign { instance, generation } => goals::unassign(change, *instance, *generation),
+        Action::CompleteStep { job, step } => job_steps::complete_step(change, *job, *step),
+        Action::AutoRollback { application, from } => auto_rollback::roll_back(change, *application, *from),
+        Action::EndWarm { application, version, until } => end_warm(change, *application, *version, *until),
     }
 }

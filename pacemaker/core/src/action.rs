@@ -1,7 +1,7 @@
 //! The actions that the planner proposes.
 //!
 //! An action takes effect only through the log, so it may be stale by the time it is applied. Each action therefore
-//! carries what it was planned against (a generation, a step, a state), and [`apply`](crate::State::apply) checks that
+//! carries what it was planned against (a generation, a step, a state), and `apply` checks that
 //! again. A stale action changes nothing, and [`Outcome::Acted`](crate::command::Outcome::Acted) reports it.
 
 use common::assignment::PackageReference;
@@ -9,6 +9,7 @@ use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, JobId,
 use common::instance::{Failure, InstanceGoal};
 use common::job::StepName;
 use common::node::Role;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
@@ -173,4 +174,24 @@ pub enum Action {
         /// Fence: the end of the watch window.
         until: Timestamp,
     },
+}
+
+impl Action {
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        if let Self::AutoRollback { .. } = self {
+            return Some(Feature::AutomaticRollbacks);
+        }
+        if let Self::PinTools { .. } = self {
+            return Some(Feature::Toolchains);
+        }
+
+        let Self::Observe { seen, .. } = self else {
+            return None;
+        };
+        if seen.is_overloaded {
+            return Some(Feature::Overload);
+        }
+        let has_readiness = seen.unreachable.is_some() || seen.unready.is_some();
+        has_readiness.then_some(Feature::Readiness)
+    }
 }

@@ -7,10 +7,7 @@
 //! The leader obtains the certificates, and challenges of an authority do not enter the state. Keys are sealed, and
 //! only pacemakers can open them.
 
-pub(crate) mod authority;
-mod due;
-pub(crate) mod keep;
-mod view;
-pub(crate) mod zones;
-
-pub use self::due::DueCertificate;
+pub mod authority;
+pub mod hostnames;
+pub mod keep;
+pub mod zones;

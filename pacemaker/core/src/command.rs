@@ -3,18 +3,18 @@
 //! Each command is a struct in the folder of its subject, with its rules next to it (`LogCommand`). This file lists
 //! them, and nothing else does: the compiler reports what a new command lacks.
 
-mod audit;
-pub(crate) mod once;
+pub(crate) mod audit;
+pub mod once;
 
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::DynLogCommand;
+use crate::log_command::{AuditMessage, DynLogCommand};
+use crate::state::State;
 
-pub use crate::applications::DeployedSource;
-pub use crate::nodes::JoinTokenRecord;
+pub use crate::nodes::join::JoinTokenRecord;
 pub use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode};
-pub use crate::releases::SettingChanges;
+pub use crate::releases::change::SettingChanges;
 
 /// Defines [`Command`] from the structs of each module.
 macro_rules! commands {
@@ -41,59 +41,75 @@ macro_rules! commands {
 
 commands! {
     act { Act }
-    applications::autoscale { Autoscale }
-    applications::cluster_hostname { SetHostname, ForgetHostname }
     applications::delete { DeleteApplication, DeleteWithoutBackup }
-    applications::deploy { Deploy }
-    applications::domains { AddDomain, RemoveDomain }
     applications::expiry { Expire }
-    applications::keep { KeepPaths }
-    applications::keep::found { KeepFoundData }
-    applications::lost { StartEmpty }
-    applications::old_packages { DropVersions, ForgetDeleted }
-    applications::packages { CommitPackage, ForgetPackages }
-    applications::repository {
-        ConnectRepository, RenewRepositoryKeys, WantFetch,
-        #[serde(rename = "NoteFetch")] RecordFetch
-    }
-    applications::repository::watch { RecordLook, RecordHook }
-    applications::restart { Restart }
-    applications::rules { ChangeRule }
-    applications::scale { Scale }
-    applications::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
-    applications::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
     certificates::authority { SetAuthority, #[serde(rename = "NoteAccount")] RecordAccount }
     certificates::keep {
-        KeepCertificate, RemoveCertificate, RenewEarly,
+        KeepCertificate,
+        RemoveCertificate,
+        RenewEarly,
         #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure
     }
     certificates::zones { SetDnsZone }
-    cluster::address_records { RecordAddressChange }
-    cluster::firewall { ChangeNetwork }
-    cluster::tunnels { ReportTunnel }
     cluster::initialize { InitializeCluster }
-    cluster::policy { ChangeWorkspace }
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
-    cluster::quota { LimitWorkspace }
-    cluster::usage { RecordUsage }
-    cluster::workspaces { CreateWorkspace, DeleteWorkspace }
     command::once { Once }
     crons::added { AddCron, RemoveCron }
-    crons::decide { DecideCrons }
     crons::commands { StartCronRun, SuspendCron, ResumeCron }
+    crons::decide { DecideCrons }
     crons::reports { ReportCronRuns, AbandonCronRuns }
+    data::archives { #[serde(rename = "NoteArchive")] RecordArchive }
+    data::archives::recovery { OrderRecovery, #[serde(rename = "NoteRecovery")] RecordRecovery }
+    data::backups { OrderBackup }
+    data::backups::adoption { AdoptBackup }
+    data::backups::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
+    data::backups::cluster {
+        AcceptRisk,
+        OrderClusterBackup,
+        EndClusterBackups,
+        #[serde(rename = "NoteClusterBackup")] RecordClusterBackup,
+        #[serde(rename = "NoteClusterDownload")] RecordClusterDownload
+    }
+    data::backups::cluster::recent { RecordRecentBackup }
+    data::backups::final_backups { ExpireFinalBackups }
+    data::backups::plans { PlanBackups }
+    data::backups::replaced { DeleteBackup }
+    data::backups::sets { BackUpSet, RestoreSet }
+    data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
+    data::backups::uploads { AddUpload }
+    data::moves { MoveFiles }
+    data::restores::broken_servers { EmptyServer }
+    data::restores::dropped { RecordDropped }
+    data::restores::side_copies { CopyBackup }
+    data::restores::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
+    data::restores::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }
+    data::results { #[serde(rename = "NoteBackup")] RecordBackup }
+    data::standbys::files { StepFileStandby }
+    data::standbys::files::takeover { RecordRescue }
+    data::standbys::postgres { SetStandby, StepReplication }
+    data::start_empty { StartEmpty }
+    data::takeover { TakeOver }
+    data::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
+    data::upgrades::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
     definition::define { Define }
     definition::stopping { SetStopped }
-    deployment::command { Deployment }
+    deployment { Deployment }
+    deployment::found_data { KeepFoundData }
     health::condition { RecordTrouble }
     health::pages { RecordPages }
     health::watch { FailRelease }
     instances::moving { MoveInstance }
     isolation::change { ChangeIsolation, ContinueIsolation }
-    jobs::abort { AbortJob }
-    jobs::story { SetFindings }
+    job_steps::abort { AbortJob }
+    job_steps::server_removal { RemoveServer }
     jobs::run { StartRun }
+    jobs::story { SetFindings }
+    kept_paths { KeepPaths }
     log_drains { AddLogDrain, RemoveLogDrain }
+    managed_servers { MakeServer }
+    network::address_records { RecordAddressChange }
+    network::firewall { ChangeNetwork }
+    network::tunnels { ReportTunnel }
     nodes::addresses { SetPublicAddresses }
     nodes::describe { DescribeNode, RegisterNode }
     nodes::drain { DrainNode, UndrainNode, RemoveNode }
@@ -108,61 +124,54 @@ commands! {
         #[serde(rename = "NoteIncidents")] RecordIncidents,
         #[serde(rename = "NoteDelivery")] RecordDelivery
     }
-    users::accounts {
-        #[serde(rename = "InvitePerson")] InviteUser,
-        #[serde(rename = "RemovePerson")] RemoveUser,
-        SetRole, SetProvider
-    }
-    users::second_factor { SetSecondFactor }
-    users::sessions { LogIn, LogOut }
-    users::ssh_keys { AddSshKey, RemoveSshKey }
-    users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
-    protection { Protect, SetApprovers }
-    protection::approvals { AskApproval, DecideApproval, UseApproval }
-    protection::marks { MarkPoint }
-    protection::points { MakePoint }
+    packages::old { DropVersions, ForgetDeleted }
+    packages::stored { CommitPackage, ForgetPackages }
     procedures::first_start { ContinueFirstStart }
     procedures::rebalancing { Rebalance, ContinueRebalancing }
     procedures::restoring { RestoreData }
     procedures::returning { ReturnToPoint }
-    registries { SetRegistry }
+    protection { Protect, SetApprovers }
+    protection::approvals { AskApproval, DecideApproval, UseApproval }
+    protection::marks { MarkPoint }
+    protection::points { MakePoint }
     releases::change { ChangeSettings }
+    releases::deploy { Deploy }
+    releases::restart { Restart }
     releases::reveal { RevealVariable }
+    releases::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
+    releases::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
+    repositories::connection {
+        ConnectRepository,
+        RenewRepositoryKeys,
+        WantFetch,
+        #[serde(rename = "NoteFetch")] RecordFetch
+    }
+    repositories::watch { RecordLook, RecordHook }
+    routes::cluster_hostname { SetHostname, ForgetHostname }
+    routes::domains { AddDomain, RemoveDomain }
+    routes::rules { ChangeRule }
+    scaling::autoscale { Autoscale }
+    scaling::scale { Scale }
     services { RecordServices }
     services::attached { AddService, AttachService }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
     services::offers { ChangeOffer }
     services::renewal { RenewServices }
-    services::servers { MakeServer, RemoveServer }
-    data::archives { #[serde(rename = "NoteArchive")] RecordArchive }
-    data::archives::recovery { OrderRecovery, #[serde(rename = "NoteRecovery")] RecordRecovery }
-    data::backups { OrderBackup }
-    data::backups::adoption { AdoptBackup }
-    data::backups::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
-    data::backups::cluster {
-        AcceptRisk, OrderClusterBackup, EndClusterBackups,
-        #[serde(rename = "NoteClusterBackup")] RecordClusterBackup,
-        #[serde(rename = "NoteClusterDownload")] RecordClusterDownload
+    users::accounts {
+        #[serde(rename = "InvitePerson")] InviteUser,
+        #[serde(rename = "RemovePerson")] RemoveUser,
+        SetRole,
+        SetProvider
     }
-    data::backups::cluster::recent { RecordRecentBackup }
-    data::backups::final_backups { ExpireFinalBackups }
-    data::backups::plans { PlanBackups }
-    data::backups::replaced { DeleteBackup }
-    data::backups::results { #[serde(rename = "NoteBackup")] RecordBackup }
-    data::backups::sets { BackUpSet, RestoreSet }
-    data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
-    data::backups::uploads { AddUpload }
-    data::moves { MoveFiles }
-    data::restores::broken_servers { EmptyServer }
-    data::restores::dropped { RecordDropped }
-    data::restores::side_copies { CopyBackup }
-    data::restores::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
-    data::restores::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }
-    data::standbys::files { StepFileStandby }
-    data::standbys::files::takeover { RecordRescue, TakeOver }
-    data::standbys::postgres { SetStandby, StepReplication }
-    data::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
-    data::upgrades::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
+    users::second_factor { SetSecondFactor }
+    users::sessions { LogIn, LogOut }
+    users::ssh_keys { AddSshKey, RemoveSshKey }
+    users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
+    workspaces::lifecycle { CreateWorkspace, DeleteWorkspace }
+    workspaces::policy { ChangeWorkspace }
+    workspaces::quota { LimitWorkspace }
+    workspaces::registries { SetRegistry }
+    workspaces::usage { RecordUsage }
 }
 
 impl Command {
@@ -171,8 +180,13 @@ impl Command {
         self.rules().needs()
     }
 
+    /// Describes the command for the audit log. None if the cluster proposes it by itself.
+    pub fn audit(&self, state: &State) -> Option<AuditMessage> {
+        self.rules().audit(state)
+    }
+
     /// The release, if the command deploys a source.
-    pub(crate) fn release(&self) -> Option<&Deploy> {
+    pub fn release(&self) -> Option<&Deploy> {
         if let Self::Deploy(release) | Self::Deployment(Deployment { release, .. }) = self {
             return Some(release);
         }

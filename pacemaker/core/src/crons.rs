@@ -6,7 +6,7 @@
 //!   └──────────── ReportCronRuns ◄── the request ◄─────────────────┘
 //! ```
 //!
-//! Crons have their own planner, [`CronPlanner`], because they follow another time: the leader's wall clock, which may
+//! Crons have their own planner, `CronPlanner`, because they follow another time: the leader's wall clock, which may
 //! be set forward and back, instead of the log's, which only grows.
 //!
 //! - Each slot is decided once. [`DecideCrons`](crate::command::DecideCrons) is committed before a request is sent, and
@@ -23,18 +23,10 @@
 //!   must not disagree.
 //! - A run changes nothing that the planner of instances, routers or hearts depend on.
 
-pub(crate) mod added;
-mod calls;
-pub(crate) mod commands;
-pub(crate) mod decide;
-mod explain;
-mod invariants;
-mod planner;
-pub(crate) mod reports;
-mod runs;
-mod slots;
-mod versions;
-mod views;
-
-pub use self::calls::{BasicCredentials, CronCall, CronTarget};
-pub use self::planner::CronPlanner;
+pub mod added;
+pub mod commands;
+pub mod decide;
+pub mod reports;
+pub mod runs;
+pub mod specs;
+pub(crate) mod versions;

@@ -1,7 +1,7 @@
 //! The limits of the state. Every count has a limit, with its reason.
 
+use common::id::HOSTNAME_MAX_BYTES;
 use common::time::Span;
-pub use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 
 /// Workspaces are created by people, a few per team.
 pub const WORKSPACES_MAX: usize = 1_000;
@@ -214,3 +214,7 @@ pub const DELETED_DEFINITIONS_MAX: usize = 200;
 
 /// The age above which the standby of files is a problem: it has missed three rounds.
 pub const STANDBY_AGE_MAX: Span = Span::seconds(60);
+
+/// Half the length of a hostname: a generated hostname puts the version, type, application and workspace in front of
+/// the cluster's hostname.
+pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;

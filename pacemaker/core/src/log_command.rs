@@ -4,6 +4,7 @@
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::protocol::Feature;
 
+use crate::lookups::scopes::deployment_scope;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::users::Scope;
 use crate::state::State;
@@ -32,7 +33,7 @@ pub(crate) trait LogCommand {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
 }
 
-/// A [`LogCommand`] as a trait object, which cannot have constants.
+/// A `LogCommand` as a trait object, which cannot have constants.
 pub(crate) trait DynLogCommand {
     fn needs(&self) -> Option<Feature>;
     fn audit(&self, state: &State) -> Option<AuditMessage>;
@@ -55,15 +56,15 @@ impl<T: LogCommand> DynLogCommand for T {
 
 /// The sentence about a command in the audit log.
 #[derive(Debug)]
-pub(crate) struct AuditMessage {
+pub struct AuditMessage {
     /// The part of the cluster that it concerns.
-    pub(crate) scope: Scope,
+    pub scope: Scope,
     /// The description of the change.
     pub(crate) text: String,
     /// True if only administrators may see the message, because it is about access.
     pub(crate) is_private: bool,
     /// The application that the command creates if it does not exist.
-    pub(crate) creates: Option<(WorkspaceStub, ApplicationName)>,
+    pub creates: Option<(WorkspaceStub, ApplicationName)>,
 }
 
 impl AuditMessage {
@@ -91,7 +92,7 @@ impl AuditMessage {
         name: &ApplicationName,
         text: String,
     ) -> Option<Self> {
-        let scope = state.deployment_scope(workspace, name)?;
+        let scope = deployment_scope(state, workspace, name)?;
         Some(Self { creates: Some((workspace.clone(), name.clone())), ..Self::new(scope, text) })
     }
 }

@@ -34,6 +34,21 @@ impl NodeReports {
     pub fn usage_of(&self, id: InstanceId, node: NodeId) -> Option<&Usage> {
         self.hearts.get(&node)?.report.instances.iter().find(|report| report.id == id)?.usage.as_ref()
     }
+
+    /// Keeps a router's newest report.
+    pub fn record_router(&mut self, node: NodeId, report: NodeReport<RouterReport>) {
+        self.routers.insert(node, report);
+        self.update_probing(node);
+    }
+
+    /// Notes whether the newest report of a router contains any connection results.
+    pub fn update_probing(&mut self, node: NodeId) {
+        if self.routers.get(&node).is_some_and(|report| !report.report.reached.is_empty()) {
+            self.probing_routers.insert(node);
+        } else {
+            self.probing_routers.remove(&node);
+        }
+    }
 }
 
 /// A report, and when it arrived.

@@ -3,17 +3,10 @@
 //! ```text
 //! state, machines, statistics ──► alerts ──NoteIncidents──► each channel's outbox ──sent──► NoteDelivery
 //! ```
-//! An [`Alert`] is a problem that exists now. The leader finds the alerts again and again, and records only the
+//! An `Alert` is a problem that exists now. The leader finds the alerts again and again, and records only the
 //! differences. Messages are in the log before they are sent, so a new leader continues where the previous leader
 //! stopped.
 
-mod alerts;
-pub(crate) mod channels;
-mod endings;
-mod figures;
-mod held;
-pub(crate) mod incidents;
-mod reminder;
-
-pub use self::alerts::{Alert, MachineProblem};
-pub use self::figures::{Traffic, disk_forecast, forecast_cause};
+pub mod alert;
+pub mod channels;
+pub mod incidents;

@@ -8,32 +8,26 @@
 //! and ends a protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a
 //! point.
 
-pub(crate) mod approvals;
-mod budget;
-mod changes;
-pub(crate) mod marks;
-mod plan;
-pub(crate) mod points;
-mod policy;
+pub mod approvals;
+pub(crate) mod budget;
+pub mod marks;
+pub mod plan;
+pub mod points;
 
 use std::collections::BTreeSet;
 
-use common::api::protection::{ProtectionView, ReturnPoint};
-use common::id::{ApplicationId, NodeId};
+use common::api::protection::ReturnPoint;
+use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-pub use self::changes::NeededPoint;
-pub use self::plan::{GapHandling, PointDepth, PointGap, PointPlan, PointRequest};
-pub use self::policy::{Policy, Subject};
 use crate::limits::PROTECTED_PERIOD;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::protection::Protection;
-use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -75,7 +69,7 @@ impl LogCommand for Protect {
                 let reason = "a preview cannot be protected, because it is deleted with its pull request";
                 return Err(RejectionCode::Invalid.with(reason));
             }
-            Some(approvers) if !state.has_protection() => state.set_approvers(approvers)?,
+            Some(approvers) if !has_protection(state) => set_approvers(state, approvers)?,
             Some(approvers) if !approvers.is_empty() && *approvers != state.approvals.approvers => {
                 return Err(RejectionCode::Invalid.with(
                     "all protected applications have the same approvers: \
@@ -85,7 +79,7 @@ impl LogCommand for Protect {
             Some(_) | None => {}
         }
 
-        let uncovered = state.services_without_backups(state.find_application(self.application)?);
+        let uncovered = plan::services_without_backups(state, state.find_application(self.application)?);
         let accepted = state.supports(Feature::WholePoints).then_some(uncovered);
         if let Some(application) = change.application(self.application) {
             let mut protection = application
@@ -114,118 +108,68 @@ impl LogCommand for SetApprovers {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if !change.state.has_protection() {
+        if !has_protection(change.state) {
             let reason = "no application is protected: name the one to protect";
             return Err(RejectionCode::Invalid.with(reason));
         }
-        change.state.set_approvers(&self.approvers)?;
+        set_approvers(change.state, &self.approvers)?;
         Ok(Outcome::Done)
     }
 }
 
-impl State {
-    /// Sets the approvers, and revokes what a token may have prepared: invitations of the approvers, join tokens, and
-    /// earlier approvals.
-    fn set_approvers(&mut self, approvers: &BTreeSet<UserName>) -> Result<(), Rejection> {
-        if approvers.is_empty() {
-            let reason = "protection needs a user who approves risky requests: add `--approver NAME`";
-            return Err(RejectionCode::Invalid.with(reason));
-        }
-
-        let users = &mut self.people.persons;
-        let has_signed_in = |name: &&UserName| users.get(name).is_some_and(|user| user.last_login.is_some());
-        if let Some(name) = approvers.iter().find(|name| !has_signed_in(name)) {
-            return Err(RejectionCode::PersonNotFound.with(format!(
-                "`{name}` is not a user who has signed in: run `pm user invite {name}`, and let them open the link"
-            )));
-        }
-
-        for (_, user) in users.iter_mut().filter(|(name, _)| approvers.contains(name)) {
-            user.invitation = None;
-        }
-        if let Some(cluster) = &mut self.cluster {
-            cluster.join_tokens.retain(|_, grant| grant.used_by.is_some());
-        }
-
-        self.approvals.approvers.clone_from(approvers);
-        self.approvals.requests.clear();
-        Ok(())
+/// Sets the approvers, and revokes what a token may have prepared: invitations of the approvers, join tokens, and
+/// earlier approvals.
+fn set_approvers(state: &mut State, approvers: &BTreeSet<UserName>) -> Result<(), Rejection> {
+    if approvers.is_empty() {
+        let reason = "protection needs a user who approves risky requests: add `--approver NAME`";
+        return Err(RejectionCode::Invalid.with(reason));
     }
 
-    /// The protected applications.
-    pub fn protected(&self) -> impl Iterator<Item = &Application> {
-        self.applications.values().filter(|application| application.protection.is_some())
+    let users = &mut state.people.persons;
+    let has_signed_in = |name: &&UserName| users.get(name).is_some_and(|user| user.last_login.is_some());
+    if let Some(name) = approvers.iter().find(|name| !has_signed_in(name)) {
+        return Err(RejectionCode::PersonNotFound.with(format!(
+            "`{name}` is not a user who has signed in: run `pm user invite {name}`, and let them open the link"
+        )));
     }
 
-    /// True if any application is protected.
-    pub fn has_protection(&self) -> bool {
-        self.protected().next().is_some()
+    for (_, user) in users.iter_mut().filter(|(name, _)| approvers.contains(name)) {
+        user.invitation = None;
+    }
+    if let Some(cluster) = &mut state.cluster {
+        cluster.join_tokens.retain(|_, grant| grant.used_by.is_some());
     }
 
-    /// True for a user who may approve requests.
-    pub fn is_approver(&self, name: &UserName) -> bool {
-        self.approvals.approvers.contains(name) && self.has_protection()
-    }
+    state.approvals.approvers.clone_from(approvers);
+    state.approvals.requests.clear();
+    Ok(())
+}
 
-    /// The application itself, or its owner if it is a managed server, provided that it is protected.
-    pub fn protected_owner(&self, id: ApplicationId) -> Option<ApplicationId> {
-        let owner = self.applications.get(&self.owner_or_self(id))?;
-        owner.protection.is_some().then_some(owner.id)
-    }
+/// The protected applications.
+pub fn protected(state: &State) -> impl Iterator<Item = &Application> {
+    state.applications.values().filter(|application| application.protection.is_some())
+}
 
-    /// The protected applications whose data the processes of an application can write to.
-    pub fn protected_within_reach(&self, id: ApplicationId) -> BTreeSet<ApplicationId> {
-        self.applications
-            .get(&id)
-            .into_iter()
-            .flat_map(|borrower| borrower.borrowed.values())
-            .map(|service| service.application)
-            .chain([id])
-            .filter_map(|id| self.protected_owner(id))
-            .collect()
-    }
+/// True if any application is protected.
+pub fn has_protection(state: &State) -> bool {
+    protected(state).next().is_some()
+}
 
-    /// True if a node has the live data of a protected application.
-    pub fn has_protected_data(&self, node: NodeId) -> bool {
-        self.applications
-            .values()
-            .any(|application| application.data_node == Some(node) && self.protected_owner(application.id).is_some())
-    }
+/// True for a user who may approve requests.
+pub fn is_approver(state: &State, name: &UserName) -> bool {
+    state.approvals.approvers.contains(name) && has_protection(state)
+}
 
-    /// A point of the last week.
-    pub(crate) fn find_point<'a>(
-        &self,
-        application: &'a Application,
-        number: u64,
-        now: Timestamp,
-    ) -> Result<&'a ReturnPoint, Rejection> {
-        application.point(number).filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
-            let name = self.application_argument(application.id);
-            RejectionCode::Invalid
-                .with(format!("there is no point {number} from the last week: `pm protect {name}` lists the points"))
-        })
-    }
-
-    /// The protection of an application, as the API shows it.
-    ///
-    /// # Errors
-    /// If there is no such application.
-    pub fn protection_view(&self, id: ApplicationId, now: Timestamp) -> Result<ProtectionView, Rejection> {
-        let application = self.find_application(id)?;
-        let Some(protection) = &application.protection else {
-            return Ok(ProtectionView::default());
-        };
-
-        let mut points = protection.points.clone();
-        points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
-        let requests = self.open_requests(now).filter(|request| request.scope == Scope::Application(id));
-
-        Ok(ProtectionView {
-            since: Some(protection.since),
-            approvers: self.approvals.approvers.clone(),
-            points,
-            requests: requests.map(|request| request.view.clone()).collect(),
-            uncovered: self.services_without_backups(application),
-        })
-    }
+/// A point of the last week.
+pub(crate) fn find_point<'a>(
+    state: &State,
+    application: &'a Application,
+    number: u64,
+    now: Timestamp,
+) -> Result<&'a ReturnPoint, Rejection> {
+    application.point(number).filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
+        let name = state.application_argument(application.id);
+        RejectionCode::Invalid
+            .with(format!("there is no point {number} from the last week: `pm protect {name}` lists the points"))
+    })
 }

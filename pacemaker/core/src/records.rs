@@ -16,7 +16,7 @@ pub mod network;
 pub mod nodes;
 pub mod notifications;
 pub mod outcome;
-pub(crate) mod procedures;
+pub mod procedures;
 pub mod protection;
 pub mod replication;
 pub mod repositories;

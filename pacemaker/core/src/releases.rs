@@ -1,15 +1,17 @@
 //! Releases: a version with the settings that it runs with.
 //!
-//! Each release is a separate [`Version`](crate::records::applications::Version) that repeats the deployed version, so
+//! Each release is a separate `Version` that repeats the deployed version, so
 //! it is started, checked, routed, kept warm and rolled back like any other version.
 
-pub(crate) mod change;
-mod overrides;
-mod required;
-pub(crate) mod reveal;
-mod settings;
-mod untouched;
-
-pub use self::change::SettingChanges;
-pub use self::reveal::SealedVariables;
-pub(crate) use self::settings::apply_settings;
+pub(crate) mod add;
+pub mod auto_rollback;
+pub mod change;
+pub mod deploy;
+mod features;
+pub mod required;
+pub mod restart;
+pub mod reveal;
+pub(crate) mod untouched;
+pub mod versions;
+pub(crate) mod warm;
+pub mod weights;

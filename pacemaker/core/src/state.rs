@@ -1,10 +1,11 @@
 //! The replicated state: what every pacemaker agrees on.
 //!
-//! It contains the records of all subjects, and what follows from them ([`State::routes`], [`State::assignment`]). Only
+//! It contains the records of all subjects, and what follows from them (`table::routes`, `assignment::assignment`). Only
 //! [`State::apply`] changes it. All maps are ordered, so that two replicas that applied the same log are identical byte
 //! for byte. The rules that always hold are in `state/invariants.rs`.
 
-mod invariants;
+mod fields;
+mod lookups;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +13,7 @@ use common::digest::Digest;
 use common::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, JobId, NodeId, RunId, WorkspaceId, WorkspaceStub,
 };
-use common::job::{Job, JobKind};
+use common::job::Job;
 use common::node::{Node, NodeState, Role};
 use common::protocol::{Feature, ProtocolVersion};
 use common::routing_table::Route;
@@ -25,7 +26,9 @@ use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::backups::{Buckets, FinalBackup};
 use crate::records::certificates::Certificates;
 use crate::records::cluster::{Cluster, ClusterBackups, ClusterSettings, Counters, TokenRole};
-use crate::records::crons::{CronIndex, CronRun, Shortages};
+use crate::records::crons::CronRun;
+use crate::records::crons::index::CronIndex;
+use crate::records::crons::shortages::Shortages;
 use crate::records::definitions::{DataTransfer, DeletedApplication};
 use crate::records::instances::Instance;
 use crate::records::jobs::{DataJob, JobRecord};
@@ -322,35 +325,6 @@ impl State {
         Some(&self.jobs.get(&job)?.job)
     }
 
-    /// Jobs of one application or of all, newest first, with IDs below `before`.
-    pub fn jobs(&self, application: Option<ApplicationId>, before: Option<JobId>, limit: usize) -> Vec<Job> {
-        self.visible_jobs(application, before, |_| true, limit, |_| true)
-    }
-
-    /// Like [`Self::jobs`], but only the listed kinds of jobs, and only those of visible applications. A listed job
-    /// stands for its parts, which are left out.
-    pub fn visible_jobs(
-        &self,
-        application: Option<ApplicationId>,
-        before: Option<JobId>,
-        is_listed: impl Fn(JobKind) -> bool,
-        limit: usize,
-        is_visible: impl Fn(ApplicationId) -> bool,
-    ) -> Vec<Job> {
-        self.jobs
-            .values()
-            .rev()
-            .map(|record| &record.job)
-            .filter(|job| is_listed(job.kind))
-            .filter(|job| job.parent.and_then(|id| self.job(id)).is_none_or(|parent| !is_listed(parent.kind)))
-            .filter(|job| before.is_none_or(|before| job.id < before))
-            .filter(|job| application.is_none_or(|application| job.application == application))
-            .filter(|job| is_visible(job.application))
-            .take(limit)
-            .cloned()
-            .collect()
-    }
-
     /// The node that has the log of an instance, even if the instance was removed. The node may have been removed too.
     pub fn log_node(&self, instance: InstanceId) -> Option<NodeId> {
         if let Some(placed) = self.instances.get(&instance) {
@@ -369,23 +343,23 @@ impl State {
         Some(&self.nodes.get(&node)?.silent)
     }
 
-    pub(crate) fn workspace_by_stub(&self, stub: &WorkspaceStub) -> Option<&Workspace> {
+    pub fn workspace_by_stub(&self, stub: &WorkspaceStub) -> Option<&Workspace> {
         self.workspaces.values().find(|workspace| workspace.stub == *stub)
     }
 
     /// The application with this name, ignoring case.
-    pub(crate) fn application_by_name(&self, workspace: WorkspaceId, name: &ApplicationName) -> Option<&Application> {
+    pub fn application_by_name(&self, workspace: WorkspaceId, name: &ApplicationName) -> Option<&Application> {
         self.applications
             .values()
             .find(|application| application.workspace == workspace && application.name.is_same(name.as_str()))
     }
 
     /// Routers that must acknowledge a table before a change continues.
-    pub(crate) fn live_routers(&self) -> impl Iterator<Item = &NodeRecord> {
+    pub fn live_routers(&self) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values().filter(|node| node.is_reporting(Role::Router) && node.node.state != NodeState::Stopped)
     }
 
-    pub(crate) fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
+    pub fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
         self.node_summaries.get(&node).copied().or_else(|| self.nodes.get(&node).map(NodeSummary::from))
     }
 
@@ -395,7 +369,7 @@ impl State {
     }
 
     /// The number of a node's instances that should run but do not yet.
-    pub(crate) fn starting_on(&self, node: &NodeRecord) -> u64 {
+    pub fn starting_on(&self, node: &NodeRecord) -> u64 {
         node.starting.unwrap_or_else(|| self.count_starting_on(node))
     }
 
@@ -420,22 +394,22 @@ impl State {
     }
 
     /// The owner of a managed server. Any other application stands for itself.
-    pub(crate) fn owner_or_self(&self, id: ApplicationId) -> ApplicationId {
+    pub fn owner_or_self(&self, id: ApplicationId) -> ApplicationId {
         self.served_by(id).map_or(id, |served| served.application)
     }
 
     /// The versions of all applications.
-    pub(crate) fn all_versions(&self) -> impl Iterator<Item = &Version> {
+    pub fn all_versions(&self) -> impl Iterator<Item = &Version> {
         self.applications.values().flat_map(|application| application.versions.values())
     }
 
     /// The nodes that have a role, including the silent ones.
-    pub(crate) fn nodes_with_role(&self, role: Role) -> impl Iterator<Item = &NodeRecord> {
+    pub fn nodes_with_role(&self, role: Role) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values().filter(move |node| node.has_role(role))
     }
 
     /// The instances that are placed on a node.
-    pub(crate) fn instances_of_node(&self, node: &NodeRecord) -> impl Iterator<Item = &Instance> {
+    pub fn instances_of_node(&self, node: &NodeRecord) -> impl Iterator<Item = &Instance> {
         node.instances.iter().filter_map(|id| self.instances.get(id))
     }
 }

@@ -8,13 +8,13 @@ use crate::limits::{MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
 use crate::records::outcome::{Rejection, RejectionCode};
 
 /// The longest prefix of `text` that fits into this many bytes.
-pub(crate) fn truncate(text: &str, bytes: usize) -> String {
+pub fn truncate(text: &str, bytes: usize) -> String {
     let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or_default();
     text.get(..end).unwrap_or_default().to_owned()
 }
 
 /// The part of a message that the state keeps.
-pub(crate) fn truncate_message(text: &str) -> String {
+pub fn truncate_message(text: &str) -> String {
     truncate(text, MESSAGE_MAX_BYTES)
 }
 

@@ -1,10 +1,11 @@
 //! The change that one command makes to the state, and what it has really changed.
 //!
-//! Commands check first, and then change the state through a [`Transition`]. It remembers what they touch.
-//! [`Transition::finish`] compares before and after, so that a generation changes exactly when the data that it counts
+//! Commands check first, and then change the state through a `Transition`. It remembers what they touch.
+//! `consequences::finish` compares before and after, so that a generation changes exactly when the data that it counts
 //! does.
 
-mod finish;
+mod derived;
+mod generations;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ use common::job::Job;
 use common::protocol::Feature;
 use common::time::Timestamp;
 
+use crate::lookups::confinement::confinement_on;
 use crate::records::applications::{Application, Version};
 use crate::records::crons::CronRecord;
 use crate::records::instances::{Exposure, Instance};
@@ -299,7 +301,7 @@ impl<'a> Transition<'a> {
         let now = self.now();
         let instance = self.state.instances.get(&id);
         let confinement =
-            instance.map(|instance| self.state.confinement_on(instance.node, instance.application, instance.version));
+            instance.map(|instance| confinement_on(self.state, instance.node, instance.application, instance.version));
         let Some((instance, confinement)) = self.instance(id).zip(confinement) else {
             return;
         };

@@ -13,8 +13,8 @@ use common::time::Timestamp;
 use openraft::Membership;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::RaftLogStorage as _;
-use pacemaker_core::State;
 use pacemaker_core::command::{ApplyContext, Outcome};
+use pacemaker_core::{State, recovery};
 
 use super::recovery::skip_ahead;
 use super::snapshot_files::{Image, SnapshotFiles};
@@ -72,10 +72,10 @@ impl StateCopy {
         let first_id = skip_ahead(last_id, 0, elapsed);
         let index = Generation(first_id.index());
         image.replica.now = image.replica.now.max(now);
-        image.replica.state.supersede(index, elapsed);
+        recovery::supersede(&mut image.replica.state, index, elapsed);
 
         let context = ApplyContext { now: image.replica.now, index };
-        let added = image.replica.state.add_restored_node(description, context);
+        let added = recovery::add_restored_node(&mut image.replica.state, description, context);
         let Outcome::Node(node) = added.map_err(io::Error::other)? else {
             return Err(io::Error::other("the machine did not become a node"));
         };

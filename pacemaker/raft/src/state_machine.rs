@@ -17,6 +17,7 @@ use host::is_full;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot};
 use pacemaker_core::command::{AdoptProtocol, Command, Outcome, Rejection};
+use pacemaker_core::recovery;
 use tokio::sync::watch;
 
 #[cfg(not(test))]
@@ -85,7 +86,7 @@ impl StateMachine {
         self.applied = Some(first_id);
 
         let mut replica = self.replica.copy();
-        replica.state.supersede(Generation(first_id.index()), elapsed);
+        recovery::supersede(&mut replica.state, Generation(first_id.index()), elapsed);
         let image = Image {
             meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
             replica,

@@ -14,13 +14,14 @@ use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt as _;
 use openraft::{EntryPayload, RaftLogReader as _, StorageError};
+use pacemaker_core::command::{Command, CreateWorkspace, InitializeCluster};
+use pacemaker_core::records::cluster::ClusterSettings;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use common::id::WorkspaceStub;
 use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
-use pacemaker_core::command::{Command, CreateWorkspace, InitializeCluster};
 
 use super::log_store::{COMMITTED_EVERY, LogStore, OpenError, SegmentLengths};
 use super::snapshot_files::SnapshotFiles;
@@ -30,7 +31,6 @@ use super::{KEEP_BEHIND_SNAPSHOT, Proposer, SNAPSHOT_EVERY};
 use crate::metrics::LogMetrics;
 use crate::peer::{Credentials, PeerAddress, Peers};
 use crate::replica::Replica;
-use pacemaker_core::records::cluster::ClusterSettings;
 
 #[derive(Clone, Copy)]
 struct Builder;

@@ -14,7 +14,7 @@ use openidconnect::core::{
 };
 use openidconnect::{AccessToken, AdditionalClaims, ClientId, IdToken, Nonce, UserInfoClaims};
 use pacemaker_core::records::users::Provider;
-use pacemaker_core::users::Claims;
+use pacemaker_core::users::sessions::Claims;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -210,7 +210,7 @@ impl Members {
     async fn find_promotable_learners(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
         let voters = nodes(group.voters());
         loop {
-            let promoted = pacemaker_core::nodes::membership::wanted_voters(&voters, &nodes(caught_up.clone()));
+            let promoted = pacemaker_views::nodes::membership::wanted_voters(&voters, &nodes(caught_up.clone()));
             let mut missing = BTreeSet::new();
             for node in &promoted {
                 if !self.fetches.has_all(node.0).await {
@@ -342,7 +342,7 @@ impl Members {
         }
 
         let live = self.live_members(&group).await;
-        if !pacemaker_core::nodes::membership::may_remove(&voters, &live, node) {
+        if !pacemaker_views::nodes::membership::may_remove(&voters, &live, node) {
             return PeerResponse::Refused(format!(
                 "without node {node}, the remaining pacemakers would have no majority, and nothing could be changed: \
                  start those that are down first"
@@ -356,7 +356,7 @@ impl Members {
                 .iter()
                 .filter(|member| !member.is_voter && member.number != node.0 && self.has_caught_up(&group, member));
             let remaining_voters = voters.iter().filter(|voter| **voter != node).copied();
-            pacemaker_core::nodes::membership::wanted_voters(&remaining_voters.collect(), &nodes(numbers(candidates)))
+            pacemaker_views::nodes::membership::wanted_voters(&remaining_voters.collect(), &nodes(numbers(candidates)))
         } else {
             BTreeSet::new()
         };

@@ -16,8 +16,13 @@ use std::time::Duration;
 
 use common::time::Timestamp;
 use pacemaker_core::State;
-use pacemaker_core::data::{ArchiveEvent, ArchiveGoal};
+use pacemaker_core::data::archives::plans::{ArchiveGoal, archive_goal};
+use pacemaker_core::data::archives::{self, ArchiveEvent};
+use pacemaker_core::data::moves;
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::archives::Chain;
+use pacemaker_views::data::archives::plans::{archived_services, needs_base};
+use pacemaker_views::protection;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -73,14 +78,14 @@ impl Duty for Archiver {
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
         let task = |key: ServiceKey| ArchivedService { key, failure_count: 0, base_failure: None, indexed: None };
-        state.archived_services().into_iter().map(|key| (key.clone(), task(key))).collect()
+        archived_services(state).into_iter().map(|key| (key.clone(), task(key))).collect()
     }
 
     /// Runs a round, and waits for the next. Both end when the server changes: the old server may never answer again.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
         let replica = &self.runner.context.replica;
         let (application, service) = task.key.clone();
-        let server_node = |state: &State| state.node_of_data(application, &service).map(|(node, _)| node);
+        let server_node = |state: &State| moves::node_of_data(state, application, &service).map(|(node, _)| node);
         let initial_node = replica.read(server_node);
         let has_moved = |state: &State| (server_node(state) != initial_node).then_some(());
 
@@ -112,7 +117,7 @@ impl Archiver {
         let started = Instant::now();
         let now = replica.now();
 
-        let outcome = match replica.read(|state| state.archive_goal(application, service, now)) {
+        let outcome = match replica.read(|state| archive_goal(state, application, service, now)) {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Release) => self.release(task).await,
@@ -129,9 +134,10 @@ impl Archiver {
 
         let is_certain = failure.is_none() || task.failure_count >= FAILURES_REPORTED;
         let is_news = replica.read(|state| {
-            let backups = state.backups_of(application, service);
+            let backups = copies::backups_of(state, application, service);
             let had_failure = backups.is_some_and(|backups| backups.archive.failure.is_some());
-            had_failure != failure.is_some() || backups.is_some_and(|backups| backups.expired_chains(now) > 0)
+            had_failure != failure.is_some()
+                || backups.is_some_and(|backups| archives::expired_chains(backups, now) > 0)
         });
         if is_certain && is_news {
             let command = archive_command(&key, ArchiveEvent::Status(failure));
@@ -161,7 +167,7 @@ impl Archiver {
         }
 
         // Extend the chain up to the newest point. Otherwise, the archive of an idle database would end before it.
-        let point = runner.context.read(|state| state.newest_point(key.0));
+        let point = runner.context.read(|state| protection::newest_point(state, key.0));
         let extended = runner.extend(key, &reader, point).await;
         // Write the index before a base backup, which may take hours: merged files are deleted meanwhile.
         runner.write_index(key, &mut task.indexed).await?;
@@ -169,7 +175,7 @@ impl Archiver {
         let now = runner.context.replica.now();
         let last_failure = task.base_failure.as_ref();
         // A chain without the database would only hide the chains that have it.
-        if !runner.archive(key).needs_base(now) || !reader.has_database().await? {
+        if !needs_base(&runner.archive(key), now) || !reader.has_database().await? {
             task.base_failure = None;
         } else if last_failure.is_none_or(|failure| failure.retry_at <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()
@@ -195,7 +201,7 @@ impl Archiver {
     /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
         let reports = self.runner.leader.local_reports().await.ok();
-        let node = self.runner.context.read(|state| state.node_of_data(*application, service));
+        let node = self.runner.context.read(|state| moves::node_of_data(state, *application, service));
         let load = node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
 
         // Until a new leader has heard from the node, allow what PostgreSQL may use for its log anyway.

@@ -8,7 +8,9 @@ use common::replication::START_EMPTY_FILE;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, EmptyServer};
-use pacemaker_core::data::DueOrder;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::data::restores::broken_servers;
+use pacemaker_views::data::restores;
 use tokio::net::TcpStream;
 
 use super::restores::RestoreResource;
@@ -30,12 +32,13 @@ impl BackupRunner {
 
         // An earlier restore may still be giving the files back.
         if due.order.source().is_some() {
-            let has_ended = |state: &State| (!state.is_swapping_server(due.application, &due.service)).then_some(());
+            let has_ended =
+                |state: &State| (!restores::is_swapping_server(state, due.application, &due.service)).then_some(());
             // After a timeout, continue anyway: `replaceable_files` decides whether the files can be set aside.
             tokio::time::timeout(OBSERVATION_MAX, self.context.replica.wait_for(has_ended)).await.unwrap_or_default();
         }
 
-        let files = self.context.read(|state| state.replaceable_files(&command));
+        let files = self.context.read(|state| broken_servers::replaceable_files(state, &command));
         let Some((files, backup)) = files.zip(due.order.source()) else {
             return Ok(());
         };
@@ -65,7 +68,7 @@ impl BackupRunner {
                     let is_server_fault = error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await;
                     is_server_fault.then_some(error)
                 }
-                Err(error) => self.context.read(|state| state.has_crashed(server)).then_some(error),
+                Err(error) => self.context.read(|state| restores::has_crashed(state, server)).then_some(error),
             };
 
             failures += u32::from(failure.is_some());

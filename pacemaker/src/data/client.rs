@@ -12,9 +12,11 @@ use common::protocol::Feature;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::OrderRecovery;
-use pacemaker_core::data::DueOrder;
-use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_views::data::archives::plans::postgres_server;
+use pacemaker_views::instances::one_off::ClientPurpose;
 
 use super::gzip::peek_dump;
 use super::{Attempt, BackupRunner};
@@ -30,7 +32,7 @@ impl BackupRunner {
         task: &[&str],
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> io::Result<RunningTask> {
-        let is_directory = |state: &State| state.is_directory(due.application, &due.service);
+        let is_directory = |state: &State| service_kinds::is_directory(state, due.application, &due.service);
         let server = self.image_server(due);
         let (application, service) = match server {
             Some(server) => (server, VOLUMES),
@@ -58,7 +60,7 @@ impl BackupRunner {
     /// Starts the task that writes a backup.
     pub(super) async fn backup_client(&self, attempt: Attempt<'_>, transfer: &Transfer) -> io::Result<RunningTask> {
         let due = attempt.due;
-        let server = self.context.read(|state| state.postgres_server(due.application, &due.service));
+        let server = self.context.read(|state| postgres_server(state, due.application, &due.service));
         if let Some(server) = server
             && self.hearts_support(Feature::IndependentRestores).await
         {
@@ -76,7 +78,7 @@ impl BackupRunner {
 
     /// The server whose volume has the data of an order, if it runs from an image.
     pub(super) fn image_server(&self, due: &DueOrder) -> Option<ApplicationId> {
-        self.context.read(|state| Some(state.image_server(due.application, &due.service)?.id))
+        self.context.read(|state| Some(service_kinds::image_server(state, due.application, &due.service)?.id))
     }
 
     /// Runs a task of the client, and returns the last part of its output.

@@ -9,6 +9,9 @@ use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordDropped};
+use pacemaker_core::data::restores::dropped::last_order_if_idle;
+use pacemaker_core::lookups::copies;
+use pacemaker_views::data::restores::dropped;
 
 use super::BackupRunner;
 use super::client::result;
@@ -43,9 +46,9 @@ impl Duty for DatabaseChecks {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(DatabaseCheck, DatabaseCheck)> {
-        let recently_failed = state.recently_failed(AFTER_FAILURE, wall_clock());
-        let checks = state.sql_databases().map(|(application, service)| {
-            let is_urgent = recently_failed.contains(&application) || state.is_dropped(application, service);
+        let recently_failed = dropped::recently_failed(state, AFTER_FAILURE, wall_clock());
+        let checks = dropped::sql_databases(state).map(|(application, service)| {
+            let is_urgent = recently_failed.contains(&application) || copies::is_dropped(state, application, service);
             let delay = if is_urgent { SHORT_INTERVAL } else { CHECK_INTERVAL.get() };
             DatabaseCheck { application, service: service.clone(), delay }
         });
@@ -68,11 +71,11 @@ impl DatabaseChecks {
         let context = &self.0.context;
         let transfer = Transfer::new(application, service, context)?;
 
-        if let Some(last_order) = context.read(|state| state.last_order_if_idle(application, service))
+        if let Some(last_order) = context.read(|state| last_order_if_idle(state, application, service))
             && runner.supports(Feature::IndependentRestores)
         {
             let is_dropped = !transfer.has_database().await?;
-            if is_dropped != context.read(|state| state.is_dropped(application, service)) {
+            if is_dropped != context.read(|state| copies::is_dropped(state, application, service)) {
                 // The advised restore takes the end of the archive, which should have the last writes.
                 let key = (application, service.clone());
                 if let Err(error) = runner.archive_until(&key, context.replica.now()).await {

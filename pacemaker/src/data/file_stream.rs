@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use common::id::{ApplicationId, NodeId};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use pacemaker_core::instances::ClientPurpose;
+use pacemaker_views::instances::one_off::ClientPurpose;
 use tokio::sync::oneshot;
 
 use super::BackupRunner;

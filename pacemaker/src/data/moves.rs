@@ -12,8 +12,12 @@ use common::protocol::Feature;
 use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
-use pacemaker_core::data::{DueOrder, MoveProgress};
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::data::results::{self, MoveProgress};
+use pacemaker_core::lookups::file_nodes;
 use pacemaker_core::records::services::Move;
+use pacemaker_views::data::moves;
+use pacemaker_views::data::standbys::files::takeover;
 use tokio::time::Instant;
 
 use super::client::output;
@@ -34,7 +38,7 @@ impl BackupRunner {
         let due = attempt.due;
         if moves.has_arrived {
             let mut arrival = self.await_arrival(due.application).await;
-            let is_outdated = |state: &State| state.is_old_address_in_use(due.application);
+            let is_outdated = |state: &State| takeover::is_old_address_in_use(state, due.application);
             if moves.is_takeover && self.context.read(is_outdated) {
                 self.await_users(due.application).await?;
                 // The application may have failed only because its database has moved too.
@@ -87,7 +91,7 @@ impl BackupRunner {
         let index = self.context.read(State::applied);
         loop {
             let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
-            if self.context.read(|state| state.has_reached_all_nodes(index, &reports)) {
+            if self.context.read(|state| takeover::has_reached_all_nodes(state, index, &reports)) {
                 return self.run_on_target(ends_of(due, moves), "take-over").await;
             }
             host::delay(DELAY).await;
@@ -96,7 +100,7 @@ impl BackupRunner {
 
     /// Waits until an application, or the applications that use a server, have the new addresses of servers.
     async fn await_users(&self, id: ApplicationId) -> io::Result<()> {
-        let has_followed = |state: &State| (!state.is_old_address_in_use(id)).then_some(());
+        let has_followed = |state: &State| (!takeover::is_old_address_in_use(state, id)).then_some(());
         let followed = self.context.replica.wait_for(has_followed);
         tokio::time::timeout(RELEASE_TIMEOUT, followed).await.map_err(|_| {
             io::Error::other(
@@ -129,10 +133,10 @@ impl BackupRunner {
         };
 
         self.context.read(|state| {
-            state.nodes_for_files(id).into_iter().find(|node| {
+            file_nodes::nodes_for_files(state, id).into_iter().find(|node| {
                 let heart = reports.hearts.get(node);
                 let can_read = serves.as_ref().zip(version.as_ref()).is_none_or(|(served, version)| {
-                    state.check_version(served.application, &served.service, *node, version).is_ok()
+                    moves::check_version(state, served.application, &served.service, *node, version).is_ok()
                 });
                 can_read
                     && !tried.contains(node)
@@ -144,7 +148,7 @@ impl BackupRunner {
     /// Waits until an application runs where its files were moved. An error says why it does not.
     pub(super) async fn await_arrival(&self, application: ApplicationId) -> io::Result<()> {
         let replica = &self.context.replica;
-        let arrival = |state: &State| match state.arrival_progress(application) {
+        let arrival = |state: &State| match results::arrival_progress(state, application) {
             MoveProgress::Running => Some(Ok(())),
             MoveProgress::Failed(reason) => Some(Err(io::Error::other(reason))),
             MoveProgress::Starting => None,

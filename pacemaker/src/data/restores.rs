@@ -17,7 +17,8 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
-use pacemaker_core::data::DueOrder;
+use pacemaker_core::data::jobs::{self, DueOrder};
+use pacemaker_core::data::moves;
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
@@ -187,8 +188,7 @@ impl BackupRunner {
     /// True if an earlier attempt has loaded all data.
     fn is_loaded(&self, due: &DueOrder) -> bool {
         self.context.read(|state| {
-            state
-                .pending_order(due.application, &due.service, due.order.order)
+            jobs::pending_order(state, due.application, &due.service, due.order.order)
                 .is_some_and(|order| order.stage.is_some())
         })
     }
@@ -234,7 +234,7 @@ impl BackupRunner {
     /// that an administrator offers.
     pub(super) async fn machine_of(&self, application: ApplicationId, service: &ServiceName) -> Option<(Load, String)> {
         let reports = self.leader.local_reports().await.ok()?;
-        let (node, name) = self.context.read(|state| state.node_of_data(application, service))?;
+        let (node, name) = self.context.read(|state| moves::node_of_data(state, application, service))?;
         let load = reports.hearts.get(&node)?.report.load;
         (load.memory_total > 0).then_some((load, name))
     }

@@ -11,8 +11,9 @@ use common::freeze::FREEZE_LIMIT;
 use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordRescue, StepFileStandby};
-use pacemaker_core::data::FileStandbyStep;
-use pacemaker_core::data::standbys::DueRescue;
+use pacemaker_core::data::standbys::files::takeover::{self, DueRescue};
+use pacemaker_core::data::standbys::files::{FileStandbyStep, active_standby};
+use pacemaker_core::lookups::takeovers;
 use pacemaker_core::records::replication::NodeCopy;
 use tokio::time::Instant;
 
@@ -53,7 +54,7 @@ impl Duty for FileStandbys {
         state
             .applications()
             .values()
-            .filter(|owner| owner.file_standby.is_wanted && state.active_standby(owner.id).is_some())
+            .filter(|owner| owner.file_standby.is_wanted && active_standby(state, owner.id).is_some())
             .map(|owner| {
                 (owner.id, Rounds { application: owner.id, failure_count: 0, freezes: FreezeBudget::default() })
             })
@@ -63,7 +64,7 @@ impl Duty for FileStandbys {
     async fn attempt(&self, rounds: &mut Rounds) -> AttemptOutcome {
         let application = rounds.application;
         let replica = &self.0.context.replica;
-        let source_node = |state: &State| state.active_standby(application).map(|(node, _)| node);
+        let source_node = |state: &State| active_standby(state, application).map(|(node, _)| node);
         let Some(from) = replica.read(source_node) else {
             return AttemptOutcome::Done;
         };
@@ -76,7 +77,7 @@ impl Duty for FileStandbys {
             };
 
             let is_already_recorded = |state: &State| {
-                let trouble = state.active_standby(application).and_then(|(_, standby)| standby.trouble.clone());
+                let trouble = active_standby(state, application).and_then(|(_, standby)| standby.trouble.clone());
                 trouble.map(FileStandbyStep::Failed).as_ref() == Some(&step)
             };
             if !replica.read(is_already_recorded) {
@@ -156,11 +157,12 @@ impl FileStandbys {
     async fn choose_target(&self, rounds: &mut Rounds) -> Result<NodeCopy, String> {
         let runner = &self.0;
         let application = rounds.application;
-        let read_target = |state: &State| state.active_standby(application)?.1.target;
+        let read_target = |state: &State| active_standby(state, application)?.1.target;
         let current = runner.context.read(read_target);
 
         let needs_new_node = current.is_none_or(|copy| {
-            rounds.failure_count >= FAILURES_MAX || runner.context.read(|state| state.is_being_emptied(copy.node))
+            rounds.failure_count >= FAILURES_MAX
+                || runner.context.read(|state| takeovers::is_being_emptied(state, copy.node))
         });
         let tried = Vec::from_iter(current.map(|copy| copy.node));
         if needs_new_node && let Some(node) = runner.node_for_files(application, &tried).await {
@@ -189,7 +191,7 @@ impl Duty for Rescues {
             .applications()
             .values()
             .flat_map(|owner| owner.file_standby.former.keys().map(|node| (owner.id, *node)))
-            .filter(|(id, node)| state.due_rescue(*id, *node).is_some())
+            .filter(|(id, node)| takeover::due_rescue(state, *id, *node).is_some())
             .map(|key| (key, key))
             .collect()
     }
@@ -197,7 +199,7 @@ impl Duty for Rescues {
     async fn attempt(&self, &mut (application, from): &mut Self::Task) -> AttemptOutcome {
         let runner = &self.0;
         let replica = &self.0.context.replica;
-        let due_rescue = |state: &State| state.due_rescue(application, from);
+        let due_rescue = |state: &State| takeover::due_rescue(state, application, from);
         let Some(due @ DueRescue { to, number }) = replica.read(due_rescue) else {
             return AttemptOutcome::Done;
         };
@@ -206,7 +208,7 @@ impl Duty for Rescues {
             let ends = FileStream { application, from, to, copy: TEMPORARY_COPY };
             let number = number.to_string();
             // A heart that is too old for `--also` refuses it, so nothing is forgotten until it is upgraded.
-            let left_files = replica.read(|state| state.files_left_on(application, from));
+            let left_files = replica.read(|state| takeover::files_left_on(state, application, from));
             let also_flags: Vec<String> = left_files.iter().map(|number| format!("--also={number}")).collect();
             let [send, receive] = ["send", "receive"].map(|task| {
                 Vec::from_iter([task, "--keep", &number].into_iter().chain(also_flags.iter().map(String::as_str)))

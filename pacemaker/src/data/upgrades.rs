@@ -9,9 +9,11 @@ use std::time::Duration;
 use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordOldDataDeleted, RecordUpgrade};
-use pacemaker_core::data::UpgradeOutcome;
+use pacemaker_core::data::upgrades::{UpgradeOutcome, has_order, rolling, upgrade_of};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
+use pacemaker_views::data::upgrades;
+use pacemaker_views::protection;
 
 use super::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -75,7 +77,7 @@ impl Duty for Upgrades {
         let upgrade = &pending.upgrade;
 
         let is_gone = |state: &State| {
-            let is_gone = state.upgrade_of(server).is_none() || state.node(upgrade.node).is_none();
+            let is_gone = upgrade_of(state, server).is_none() || state.node(upgrade.node).is_none();
             is_gone.then_some(())
         };
         let outcome = tokio::select! {
@@ -111,14 +113,17 @@ impl Duty for OldDataDeletions {
     type Task = RecordOldDataDeleted;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state.expired_old_data(self.0.context.replica.now()).into_iter().map(|old_data| (old_data, old_data)).collect()
+        upgrades::expired_old_data(state, self.0.context.replica.now())
+            .into_iter()
+            .map(|old_data| (old_data, old_data))
+            .collect()
     }
 
     async fn attempt(&self, old_data: &mut RecordOldDataDeleted) -> AttemptOutcome {
         let server = old_data.server;
         let replica = &self.0.context.replica;
         let now = replica.now();
-        if !replica.read(|state| state.expired_old_data(now).contains(old_data)) {
+        if !replica.read(|state| upgrades::expired_old_data(state, now).contains(old_data)) {
             return AttemptOutcome::Done;
         }
 
@@ -142,13 +147,13 @@ impl BackupRunner {
         let serves = &pending.serves;
         let upgrade = &pending.upgrade;
         let replica = &self.context.replica;
-        let is_idle = |state: &State| (!state.has_order(serves)).then_some(());
+        let is_idle = |state: &State| (!has_order(state, serves)).then_some(());
 
         match upgrade.step {
             UpgradeStep::Check => {
                 replica.wait_for(is_idle).await;
                 // The upgrade ends the chain, which must reach the point that was made for it.
-                if let Some(point) = replica.read(|state| state.newest_point(serves.application)) {
+                if let Some(point) = replica.read(|state| protection::newest_point(state, serves.application)) {
                     let key = (serves.application, serves.service.clone());
                     self.archive_until(&key, point).await?;
                 }
@@ -167,10 +172,10 @@ impl BackupRunner {
                 replica.wait_for(is_idle).await;
                 Ok(UpgradeOutcome::Done)
             }
-            UpgradeStep::Fetch => Ok(replica.wait_for(|state| state.outcome_of_fetch(server)).await),
+            UpgradeStep::Fetch => Ok(replica.wait_for(|state| upgrades::outcome_of_fetch(state, server)).await),
             // The duty that watches standbys takes these steps, as long as there is a standby.
             UpgradeStep::Roll(_) => {
-                replica.wait_for(|state| state.standby_node(server).is_none().then_some(())).await;
+                replica.wait_for(|state| rolling::standby_node(state, server).is_none().then_some(())).await;
                 Ok(UpgradeOutcome::Failed("its standby was removed".to_owned()))
             }
             UpgradeStep::Switch => {

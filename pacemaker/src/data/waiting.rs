@@ -8,9 +8,10 @@ use common::id::{ApplicationId, JobId, NodeId};
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
-use pacemaker_core::data::DueOrder;
+use pacemaker_core::data::jobs::{self, DueOrder};
 use pacemaker_core::records::backups::orders::OrderStage;
 use pacemaker_raft::Replica;
+use pacemaker_views::data::{backups, moves, obstacles};
 use tokio::sync::Semaphore;
 
 use super::BackupRunner;
@@ -59,15 +60,15 @@ impl BackupRunner {
     pub(super) async fn wait_until_ready(&self, due: &DueOrder) -> io::Result<()> {
         let replica = &self.context.replica;
         let is_restore = due.order.loads_backup();
-        replica.wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(())).await;
+        replica.wait_for(|state| (is_restore || !backups::waits_for_set(state, due)).then_some(())).await;
 
-        let cleared = replica.wait_for(|state| state.blocker_of(due).is_none().then_some(()));
+        let cleared = replica.wait_for(|state| obstacles::blocker_of(state, due).is_none().then_some(()));
         let timeout = if is_restore { RESTORE_TIMEOUT } else { OTHER_TIMEOUT };
         if tokio::time::timeout(timeout, cleared).await.is_ok() {
             return Ok(());
         }
 
-        match replica.read(|state| state.blocker_of(due)) {
+        match replica.read(|state| obstacles::blocker_of(state, due)) {
             Some(reason) => Err(io::Error::new(io::ErrorKind::TimedOut, reason)),
             None => Ok(()),
         }
@@ -84,7 +85,7 @@ impl BackupRunner {
         if self.supports(Feature::DataJobs) {
             self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
             let stage = |state: &State| {
-                state.pending_order(application, service, order).filter(|pending| pending.is_switching())?.stage
+                jobs::pending_order(state, application, service, order).filter(|pending| pending.is_switching())?.stage
             };
             must_stop = replica.wait_for(stage).await == OrderStage::Holding;
         }
@@ -103,7 +104,7 @@ impl BackupRunner {
     /// Resolves when no process of an application is running. If its node does not answer, this cannot be known.
     pub(super) async fn await_stopped(&self, application: ApplicationId, node: Option<NodeId>) -> io::Result<()> {
         let check = |state: &State| {
-            if state.is_stopped(application) {
+            if moves::is_stopped(state, application) {
                 return Some(Ok(()));
             }
             let is_silent = node.is_some_and(|node| state.is_silent(node));
@@ -125,11 +126,11 @@ impl Duty for JobProgress {
     type Task = JobId;
 
     fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
-        state.data_jobs().map(|job| (job, job)).collect()
+        obstacles::data_jobs(state).map(|job| (job, job)).collect()
     }
 
     async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
-        let progress = |state: &State| state.progress_of(*job);
+        let progress = |state: &State| obstacles::progress_of(state, *job);
         if let Some(line) = self.replica.read(progress) {
             self.logs.add_line(*job, &format!("{line}\n")).await;
             self.replica.wait_for(|state| (progress(state).as_ref() != Some(&line)).then_some(())).await;

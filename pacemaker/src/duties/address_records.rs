@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use host::Backoff;
 use pacemaker_core::State;
-use pacemaker_core::cluster::address_records::AddressChange;
 use pacemaker_core::command::{Command, RecordAddressChange};
+use pacemaker_core::network::address_records::AddressChange;
 use pacemaker_raft::Proposer;
+use pacemaker_views::network::address_records;
 
 use super::certificates::dns::{Change, Record, Zone};
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
@@ -31,14 +32,14 @@ impl Duty for AddressRecordDuty {
     type Task = (AddressChange, u32);
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        match state.due_address_change() {
+        match address_records::due_address_change(state) {
             Some(change) => vec![((), (change, 0))],
             None => Vec::new(),
         }
     }
 
     async fn attempt(&self, (change, attempts): &mut Self::Task) -> AttemptOutcome {
-        if self.context.read(State::due_address_change).as_ref() != Some(change) {
+        if self.context.read(address_records::due_address_change).as_ref() != Some(change) {
             return AttemptOutcome::Done;
         }
 

@@ -15,9 +15,10 @@ use futures_util::future::join_all;
 use node::tls::wall_clock;
 use pacemaker_client::Waker;
 use pacemaker_core::State;
-use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, ScalingDecision, WINDOW};
 use pacemaker_core::command::Command;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::scaling::autoscale::rule::{Demand, Scaler, ScalingDecision, WINDOW};
+use pacemaker_views::scaling::autoscale::{self, ScaledType};
 
 use super::runner::{AttemptOutcome, Duty};
 use crate::monitoring::statistics::{MergedStatistics, StatisticsCollector, StatisticsRequest, point};
@@ -49,11 +50,11 @@ impl Duty for Autoscaling {
     const POLL_DELAY: Duration = DECISION_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), Scalers)> {
-        if state.scaled_types().is_empty() { Vec::new() } else { vec![((), Scalers::new())] }
+        if autoscale::scaled_types(state).is_empty() { Vec::new() } else { vec![((), Scalers::new())] }
     }
 
     async fn attempt(&self, scalers: &mut Scalers) -> AttemptOutcome {
-        let (types, mut nodes) = self.replica.read(|state| (state.scaled_types(), state.nodes()));
+        let (types, mut nodes) = self.replica.read(|state| (autoscale::scaled_types(state), state.nodes()));
         if types.is_empty() {
             return AttemptOutcome::Done;
         }
@@ -80,7 +81,9 @@ impl Duty for Autoscaling {
             let wanted = quantity.min(scaled.scale.max).saturating_sub(scaled.running);
             let headroom = reserve_memory(machines, scaled, memory, wanted);
 
-            if let Some(command) = self.replica.read(|state| state.autoscale(scaled, quantity, reason, headroom)) {
+            if let Some(command) =
+                self.replica.read(|state| autoscale::autoscale(state, scaled, quantity, reason, headroom))
+            {
                 tracing::info!(
                     application = %command.application,
                     instance_type = %command.instance_type,

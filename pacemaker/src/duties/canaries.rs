@@ -9,10 +9,11 @@ use common::node::NodeState;
 use common::statistics::{PeriodMetrics, Subject, Window};
 use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::applications::weights::{RunningCanary, WINDOW, regression};
 use pacemaker_core::command::{Command, FailCanary};
 use pacemaker_core::records::rules::Canary;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::releases::weights::verdict::{WINDOW, regression};
+use pacemaker_views::releases::weights::{self, RunningCanary};
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest, point};
@@ -47,7 +48,8 @@ impl Duty for Canaries {
     }
 
     async fn attempt(&self, &mut application: &mut ApplicationId) -> AttemptOutcome {
-        if let Some(RunningCanary { canary, crash_reason }) = self.replica.read(|state| state.canary(application))
+        if let Some(RunningCanary { canary, crash_reason }) =
+            self.replica.read(|state| weights::canary(state, application))
             && let Some(reason) = self.compare(application, canary).await.or(crash_reason)
         {
             tracing::info!(%application, version = %canary.version, reason, "rolling back a release with a weight");

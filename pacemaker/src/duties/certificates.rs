@@ -29,7 +29,9 @@ use host::{Backoff, error_chain};
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertificate};
+use pacemaker_core::records::certificates::{Account, Acme, Authority};
 use pacemaker_raft::Proposer;
+use pacemaker_views::certificates::due::{due_certificates, obsolete_certificates};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -41,7 +43,6 @@ use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
 pub(crate) use self::sealed::{for_routers, seal_certificate, seal_eab_key, seal_key};
 use super::runner::{AttemptOutcome, Duty};
-use pacemaker_core::records::certificates::{Account, Acme, Authority};
 
 /// The name under which the account at an authority is sealed.
 const ACCOUNT_SEAL_NAME: &str = "PM_ACME";
@@ -102,8 +103,7 @@ impl Duty for CertificateIssuer {
             return Vec::new();
         }
 
-        let mut due: Vec<CertificateTask> = state
-            .obsolete_certificates(now)
+        let mut due: Vec<CertificateTask> = obsolete_certificates(state, now)
             .into_iter()
             .map(|(name, until)| CertificateTask::Removal(name, until))
             .collect();
@@ -113,8 +113,7 @@ impl Duty for CertificateIssuer {
             }
             Some(_) | None => {
                 due.extend(
-                    state
-                        .due_certificates(now)
+                    due_certificates(state, now)
                         .into_iter()
                         .map(|certificate| CertificateTask::Hostname(certificate.name)),
                 );

@@ -33,12 +33,14 @@ use std::time::Duration;
 
 use common::id::NodeId;
 use common::time::Timestamp;
+use pacemaker_core::State;
 use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome};
-use pacemaker_core::crons::CronPlanner;
-use pacemaker_core::records::crons::{CronDecision, CronGrant};
-use pacemaker_core::state::State;
+use pacemaker_core::records::crons::decision::{CronDecision, CronGrant};
 use pacemaker_raft::peer::Member;
 use pacemaker_raft::{Proposer, Replica, Status};
+use pacemaker_views::crons::calls::{self, cron_call};
+use pacemaker_views::crons::planner::CronPlanner;
+use pacemaker_views::crons::views::{cron_run, cron_runners};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -292,9 +294,9 @@ impl CronLoop {
     fn begin(&mut self, grant: CronGrant, term: u64, recorded: Stopwatch) {
         let me = self.me;
         let granted = self.parts.replica.read(|state| {
-            let call = state.cron_call(grant, me)?;
-            let targets = state.cron_targets(call.application, &call.cron);
-            Some((call, targets, state.cron_run(grant.run)?.is_manual))
+            let call = cron_call(state, grant, me)?;
+            let targets = calls::cron_targets(state, call.application, &call.cron);
+            Some((call, targets, cron_run(state, grant.run)?.is_manual))
         });
         let Some((call, targets, is_manual)) = granted else {
             // This leader may have learned about its record long after other leaders have taken over.
@@ -343,7 +345,7 @@ impl CronLoop {
     /// The pacemakers that will not report their runs, as far as the leader can tell.
     fn dead_runners(&self, leading_since: Instant) -> BTreeSet<NodeId> {
         let mut runners: BTreeSet<NodeId> =
-            self.parts.replica.read(|state| state.cron_runners().filter(|runner| *runner != self.me).collect());
+            self.parts.replica.read(|state| cron_runners(state).filter(|runner| *runner != self.me).collect());
         if !runners.is_empty() {
             let group = self.parts.proposer.group();
             let led_for = leading_since.elapsed();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::packages::old::packages_to_drop;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::consensus::membership::Members;
@@ -43,7 +44,7 @@ impl Duty for CrowdedDisks {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let excess = self.members.disk_excess().await;
         let now = self.replica.now();
-        let (old_versions, deleted_applications) = self.replica.read(|state| state.packages_to_drop(excess, now));
+        let (old_versions, deleted_applications) = self.replica.read(|state| packages_to_drop(state, excess, now));
         let delay =
             if old_versions.is_empty() && deleted_applications.is_empty() { POLL_INTERVAL } else { FREED_WITHIN };
 

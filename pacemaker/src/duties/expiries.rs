@@ -7,6 +7,7 @@ use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Expire};
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::applications;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 
@@ -28,7 +29,10 @@ impl Duty for Expiries {
     const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Option<Expire>)> {
-        state.due_expiries(self.replica.now()).into_iter().map(|expire| (expire.application, Some(expire))).collect()
+        applications::due_expiries(state, self.replica.now())
+            .into_iter()
+            .map(|expire| (expire.application, Some(expire)))
+            .collect()
     }
 
     async fn attempt(&self, task: &mut Option<Expire>) -> AttemptOutcome {

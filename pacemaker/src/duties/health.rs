@@ -13,9 +13,10 @@ use common::time::Span;
 use futures_util::future::join_all;
 use pacemaker_client::Waker;
 use pacemaker_core::command::{Command, FailRelease};
-use pacemaker_core::health::PageSource;
 use pacemaker_core::records::health::ReleaseWatch;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::health::PageSource;
+use pacemaker_views::health::watch::counter_checks;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -99,7 +100,7 @@ impl Examiner {
     async fn is_baseline_better(&self, id: ApplicationId) -> bool {
         // This fails only if the leadership is lost, which also ends the duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();
-        let checks = self.replica.read(|state| state.counter_checks(id, &reports));
+        let checks = self.replica.read(|state| counter_checks(state, id, &reports));
         let requests: Vec<_> = checks.iter().map(|check| self.get(&check.source, &check.path)).collect();
         let responses = join_all(requests).await;
 

@@ -13,7 +13,8 @@ use common::application::image::{ImageSource, RegistryAccess};
 use common::id::WorkspaceStub;
 use futures_util::future::try_join_all;
 use node::registry::{RegistryError, RemoteImage};
-use pacemaker_core::deployment::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
+use pacemaker_views::deployment::images::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
+use pacemaker_views::workspaces;
 
 use crate::auth::sealing::OpenError;
 use crate::context::ClusterContext;
@@ -91,8 +92,7 @@ pub(crate) async fn resolve(
 
 fn registries(context: &ClusterContext, workspace: &WorkspaceStub) -> Result<Vec<RegistryAccess>, OpenError> {
     context.read(|state| {
-        state
-            .registries(workspace)
+        workspaces::registries(state, workspace)
             .map(|(view, sealed)| {
                 let text = context.sealer.open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
                 let access = serde_json::from_str::<RegistryAccess>(&text).inspect_err(|error| {

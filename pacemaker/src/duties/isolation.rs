@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ContinueIsolation};
+use pacemaker_core::isolation::change::next_isolation_restart;
 use pacemaker_raft::Proposer;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
@@ -23,7 +24,7 @@ impl Duty for IsolationRestarts {
     type Task = Option<ContinueIsolation>;
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        match state.next_isolation_restart() {
+        match next_isolation_restart(state) {
             Some(next) => vec![((), Some(next))],
             None => Vec::new(),
         }

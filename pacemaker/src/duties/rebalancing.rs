@@ -6,6 +6,7 @@ use std::time::Duration;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::procedures;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::leader::Leader;
@@ -26,17 +27,17 @@ impl Duty for RebalanceDuty {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        if state.due_rebalancing().is_some() { vec![((), ())] } else { Vec::new() }
+        if procedures::due_rebalancing(state).is_some() { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
-        if self.replica.read(State::due_rebalancing).is_none() {
+        if self.replica.read(procedures::due_rebalancing).is_none() {
             return AttemptOutcome::Done;
         }
 
         // This fails only if the leadership is lost, which also ends this duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();
-        if let Some(next) = self.replica.read(|state| state.continue_rebalancing(&reports)) {
+        if let Some(next) = self.replica.read(|state| procedures::continue_rebalancing(state, &reports)) {
             match propose_as_platform(&self.proposer, Command::ContinueRebalancing(next)).await {
                 Ok(()) => return AttemptOutcome::Done,
                 Err(reason) => {

@@ -22,11 +22,14 @@ use common::time::Span;
 use futures_util::stream;
 use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::applications::DueFetch;
-use pacemaker_core::command::{self, Command, CreateToken, RecordFetch, Rejection, RevokeToken};
+use pacemaker_core::command::{Command, CreateToken, Outcome, RecordFetch, Rejection, RevokeToken};
+use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::repositories::BRANCH;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::repositories::connection;
 use pacemaker_raft::{ProposeError, Proposer};
+use pacemaker_views::repositories::connection::{DueFetch, due_fetches};
+use pacemaker_views::users::tokens::access_token;
 use serde::{Deserialize, Serialize};
 
 use self::previews::preview_of;
@@ -111,7 +114,7 @@ impl Duty for Repositories {
     const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state.due_fetches().into_iter().map(|due| ((due.application, due.pull_request), (due, 0))).collect()
+        due_fetches(state).into_iter().map(|due| ((due.application, due.pull_request), (due, 0))).collect()
     }
 
     async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
@@ -158,7 +161,7 @@ impl Repositories {
     /// The workspace and name under which a fetch is deployed; none if the fetch is not wanted now.
     fn target(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
         self.context.read(|state| {
-            state.repository(due.application).ok()?;
+            connection::repository(state, due.application).ok()?;
             let application = state.applications().get(&due.application)?;
             let name = application.name.clone();
             let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == application.workspace)?;
@@ -170,7 +173,7 @@ impl Repositories {
         })
     }
 
-    async fn propose(&self, command: Command) -> Result<command::Outcome, RetryReason> {
+    async fn propose(&self, command: Command) -> Result<Outcome, RetryReason> {
         self.proposer.propose(command).await?.map_err(RetryReason::Refused)
     }
 
@@ -182,7 +185,7 @@ impl Repositories {
         application: ApplicationName,
     ) -> Result<FetchResult, RetryReason> {
         let request = self.context.read(|state| {
-            let repository = state.repository(due.application).ok()?;
+            let repository = connection::repository(state, due.application).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.context)?;
             let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
             Some(FetchTask {
@@ -227,7 +230,7 @@ impl Repositories {
     /// Resolves when the application is disconnected from this address.
     async fn until_disconnected(&self, application: ApplicationId, url: &str) {
         let check = |state: &State| {
-            let is_connected = state.repository(application).is_ok_and(|repository| repository.url == url);
+            let is_connected = connection::repository(state, application).is_ok_and(|repository| repository.url == url);
             (!is_connected).then_some(())
         };
         self.context.replica.wait_for(check).await;
@@ -268,7 +271,7 @@ impl Repositories {
     ) -> Result<Secret, RetryReason> {
         let scope = self
             .context
-            .read(|state| state.deployment_scope(workspace, application))
+            .read(|state| deployment_scope(state, workspace, application))
             .ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
 
         let no_entropy = || RetryReason::Lost("could not generate random bytes".to_owned());
@@ -290,7 +293,7 @@ impl Repositories {
 
     async fn revoke_token(&self, token: &Secret) {
         let hash = Digest::of(token.reveal().as_bytes());
-        let token_id = |state: &State| Some(state.access_token(hash.as_str())?.id);
+        let token_id = |state: &State| Some(access_token(state, hash.as_str())?.id);
         let Some(token) = self.context.read(token_id) else {
             return;
         };

@@ -7,8 +7,9 @@ use std::time::Duration;
 use common::id::InstanceId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MoveInstance};
-use pacemaker_core::instances::{MoveProgress, TypeKey};
+use pacemaker_core::instances::moving::{self, MoveProgress};
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::instances::spread::{self, TypeKey, next_spreading_move};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -67,7 +68,7 @@ impl Duty for SpreadDuty {
         let now = Instant::now();
         let settled_at = now + state.settings().node_ttl.duration() * SETTLED_TTLS;
         let mut due_at = BTreeMap::new();
-        for key in state.crowded_types() {
+        for key in spread::crowded_types(state) {
             let at = self.due_at.get(&key).copied().unwrap_or(settled_at);
             due_at.insert(key, at);
         }
@@ -85,7 +86,7 @@ impl Duty for SpreadDuty {
 
     async fn attempt(&self, SpreadingTask { key, last_move }: &mut SpreadingTask) -> AttemptOutcome {
         if let Some((instance, since)) = *last_move {
-            match self.replica.read(|state| state.move_progress(instance)) {
+            match self.replica.read(|state| moving::move_progress(state, instance)) {
                 MoveProgress::Moving if since.elapsed() < MOVE_TIMEOUT => {
                     return AttemptOutcome::RetryAfter(MOVE_DELAY);
                 }
@@ -100,7 +101,7 @@ impl Duty for SpreadDuty {
         // The type counts as tried even if nothing can move now, so that the other types get their turn.
         let now = Instant::now();
         self.tried.lock().insert(key.clone(), now);
-        let Some(next) = self.replica.read(|state| state.next_spreading_move(key, &reports)) else {
+        let Some(next) = self.replica.read(|state| next_spreading_move(state, key, &reports)) else {
             return AttemptOutcome::Done;
         };
 

@@ -15,9 +15,13 @@ use host::bugs::contain;
 use node::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
-use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
+use pacemaker_core::data::standbys::postgres::ReplicationStep;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_raft::Proposer;
+use pacemaker_views::data::standbys::postgres::decision::{
+    self, ServerNodeReports, replicated_servers, replication_step,
+};
+use pacemaker_views::network::tunnels;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -98,7 +102,7 @@ impl Duty for Standbys {
             plain_since: None,
             next_reconnect: now,
         };
-        state.replicated_servers().into_iter().map(|server| (server, watch(server))).collect()
+        replicated_servers(state).into_iter().map(|server| (server, watch(server))).collect()
     }
 
     async fn attempt(&self, watch: &mut WatchState) -> AttemptOutcome {
@@ -107,7 +111,7 @@ impl Duty for Standbys {
         let round = replica.read(|state| {
             let application =
                 state.applications().get(&server).filter(|application| application.replication.is_some())?;
-            Some((application.serves.clone()?, state.instructions(server, &watch.reports)))
+            Some((application.serves.clone()?, decision::instructions(state, server, &watch.reports)))
         });
         let Some((served, instructions)) = round else {
             return AttemptOutcome::Done;
@@ -128,7 +132,7 @@ impl Duty for Standbys {
         let elapsed_ms = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         watch.reports.record(Timestamp(elapsed_ms), responses);
 
-        let Some(command) = replica.read(|state| state.replication_step(server, &watch.reports)) else {
+        let Some(command) = replica.read(|state| replication_step(state, server, &watch.reports)) else {
             let is_recent = watch.decided_at.elapsed() < SHORT_DELAYS_FOR;
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
@@ -155,10 +159,10 @@ impl Standbys {
     /// Makes a standby connect again after encryption was turned on. Otherwise, it would keep its connection forever.
     fn end_plain_replication(&self, watch: &mut WatchState, servers: &[(NodeId, SocketAddr)], password: &Secret) {
         let plain_servers: Vec<_> = self.context.replica.read(|state| {
-            let all_encrypt = servers.iter().all(|(node, _)| state.is_encrypting(*node));
+            let all_encrypt = servers.iter().all(|(node, _)| tunnels::is_encrypting(state, *node));
             servers
                 .iter()
-                .filter(|(node, address)| all_encrypt && state.has_plain_connections(*node, *address))
+                .filter(|(node, address)| all_encrypt && tunnels::has_plain_connections(state, *node, *address))
                 .collect()
         });
 

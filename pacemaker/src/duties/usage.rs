@@ -13,9 +13,11 @@ use common::time::{Span, Timestamp};
 use futures_util::{StreamExt as _, stream};
 use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::cluster::usage::{Amounts, HOUR};
 use pacemaker_core::command::{Command, RecordUsage};
+use pacemaker_core::workspaces::usage::{Amounts, HOUR};
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::applications::disk_usage;
+use pacemaker_views::workspaces::usage;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty};
@@ -79,7 +81,7 @@ fn due_hour(state: &State) -> Option<Timestamp> {
     }
 
     let now = wall_clock();
-    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(RECORDING_DELAY) <= now)
+    usage::unrecorded_since(state, now).filter(|from| from.after(HOUR).after(RECORDING_DELAY) <= now)
 }
 
 impl Meter {
@@ -125,7 +127,7 @@ impl Meter {
             (node, measured)
         });
         let measured = requests.buffered(CONCURRENCY).collect().await;
-        self.replica.read(|state| state.disks(measured))
+        self.replica.read(|state| disk_usage::disks(state, measured))
     }
 }
 

@@ -10,7 +10,9 @@ use common::id::{ApplicationId, JobId};
 use common::plan::{PlanItem, PlanTopic};
 use futures_util::future::join_all;
 use pacemaker_core::State;
-use pacemaker_core::procedures::first_start::DueVisit;
+use pacemaker_views::applications::view::{application_view, job_view};
+use pacemaker_views::certificates::due::router_node_addresses;
+use pacemaker_views::procedures::first_start::DueVisit;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use reqwest::{Client, Response, StatusCode, Url};
 
@@ -59,8 +61,8 @@ pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem
         // The routers respond with 503 for a stopped application, which is no fault.
         let is_running =
             state.applications().get(&due.application).is_some_and(|application| application.stopped.is_none());
-        let view = if is_running { state.job_view(job, api.routers) } else { None };
-        (view, state.router_node_addresses())
+        let view = if is_running { job_view(state, job, api.routers) } else { None };
+        (view, router_node_addresses(state))
     });
 
     let timeout = if due.keeps { FIRST_TIMEOUT } else { TIMEOUT };
@@ -147,7 +149,7 @@ async fn suggest_remedy(api: &Api, id: ApplicationId, status: StatusCode, page: 
     }
 
     let (view, argument) =
-        api.replica.read(|state| (state.application_view(id, api.routers), state.application_argument(id)));
+        api.replica.read(|state| (application_view(state, id, api.routers), state.application_argument(id)));
     let general_advice = || (status != StatusCode::FORBIDDEN).then(|| format!("`pm logs {argument}` should say why"));
     let services: Vec<String> = view?.used_services().map(|service| service.plugin).collect();
 

@@ -16,6 +16,11 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::applications::view::{application_view, application_views};
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::data::backups::failing::failing_backups;
+use pacemaker_views::notifications::held::redacted_held_commit;
+use pacemaker_views::repositories::held;
 
 use super::definitions::{RetryRequest, retry};
 use crate::http::Api;
@@ -46,7 +51,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec<ApplicationView>> {
     let filter = call.query;
-    let mut views = api.read(|state| state.application_views(api.routers));
+    let mut views = api.read(|state| application_views(state, api.routers));
     // Names of applications are not case-sensitive, like the hostnames that are made from them.
     let is_named =
         |view: &ApplicationView| filter.name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&view.name));
@@ -81,9 +86,9 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
     let now = api.replica.now();
     api.read(|state| {
         for view in views {
-            view.failing_backups = state.failing_backups(view.id, now);
+            view.failing_backups = failing_backups(state, view.id, now);
             for tool in view.versions.iter_mut().flat_map(|version| &mut version.tools) {
-                state.assess_tool(view.id, tool, now);
+                outdated::assess_tool(state, view.id, tool, now);
             }
         }
     });
@@ -92,9 +97,9 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
 /// Why the newest commit is not live, as far as the caller may know.
 pub(super) fn held_commit(state: &State, caller: &Caller, id: ApplicationId) -> Option<HeldCommit> {
     if caller.has_role(state, UserRole::Developer, Scope::Application(id)) {
-        return state.held_commit(id);
+        return held::held_commit(state, id);
     }
-    state.redacted_held_commit(id)
+    redacted_held_commit(state, id)
 }
 
 /// Adds held commits. Hides the names of other applications whose services these applications use, unless the caller
@@ -124,7 +129,7 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
         return;
     };
 
-    let newer_tools = pacemaker_core::cluster::outdated::NewerTools::of(&node_reports);
+    let newer_tools = outdated::NewerTools::of(&node_reports);
     for tool in views.iter_mut().flat_map(|view| &mut view.versions).flat_map(|version| &mut version.tools) {
         tool.newer = newer_tools.find(tool);
     }
@@ -143,7 +148,7 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
 
 fn find_view(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<ApplicationView> {
     api.read(|state| {
-        let mut view = state.application_view(application, api.routers)?;
+        let mut view = application_view(state, application, api.routers)?;
         adapt_to_caller(state, caller, std::slice::from_mut(&mut view));
         Some(view)
     })

@@ -27,8 +27,10 @@ use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use node::tls::{PeerIdentity, wall_clock};
 use pacemaker_core::command::{Command, RecordTokenUse};
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::cluster::TokenRole;
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::users::rights;
 
 use crate::config::{TOKEN_MAX_CHARACTERS, token_hash};
 use crate::http::Api;
@@ -247,12 +249,12 @@ impl Gate {
             self.api.read(|state| {
                 let scope = match resource::from_path(state, self.route, path) {
                     Resource::Cluster => Scope::Cluster,
-                    Resource::Existing(scope) if state.allows(rights, UserRole::Viewer, scope) => scope,
+                    Resource::Existing(scope) if rights::allows(state, rights, UserRole::Viewer, scope) => scope,
                     // The endpoint says what does not exist.
                     Resource::Unknown if rights.can_see_all() => Scope::Cluster,
                     Resource::Existing(_) | Resource::Unknown => return Err(user::not_visible()),
                 };
-                if state.allows(rights, role, scope) {
+                if rights::allows(state, rights, role, scope) {
                     return Ok(());
                 }
                 Err(user.missing_role(state, role, Some(scope)))
@@ -383,7 +385,7 @@ fn method_name(method: &http::Method) -> &'static str {
 pub(super) fn name_other_application(mut failure: Failure, caller: &Caller, state: &pacemaker_core::State) -> Failure {
     if let Some(scope) = failure.take_other_application().map(Scope::Application)
         && caller.has_role(state, UserRole::Viewer, scope)
-        && let (Some(workspace), Some(name)) = state.scope_names(scope)
+        && let (Some(workspace), Some(name)) = scope_names(state, scope)
     {
         return failure.with_advice(&format!("(the other application is `{name}` in workspace `{workspace}`)"));
     }

@@ -18,7 +18,10 @@ use futures_util::TryStreamExt as _;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{BackUpSet, Command, OrderBackup, RestoreSet};
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::data::backups::uploads::check_upload;
+use pacemaker_core::data::jobs::job_of_order;
+use pacemaker_core::lookups::copies;
 
 use crate::auth::random::random_key;
 use crate::http::Api;
@@ -73,7 +76,7 @@ async fn upload(
     Path((application, service)): Path<Service>,
     request: Request,
 ) -> ApiResult<Json<BackupUploaded>> {
-    api.read(|state| state.check_upload(application, &service))?;
+    api.read(|state| check_upload(state, application, &service))?;
 
     let content = Box::pin(request.into_body().into_data_stream().map_err(io::Error::other));
     let backups = api.backups();
@@ -85,7 +88,7 @@ async fn upload(
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
 
     let number = api.read(|state| {
-        let backups = state.backups_of(application, &service)?;
+        let backups = copies::backups_of(state, application, &service)?;
         let matching = backups.kept.iter().filter(|backup| backup.content.digest == digest);
         // A command that is repeated after an interruption joins the restore that it has begun.
         let source = backups.wanted.as_ref().and_then(|order| order.source());
@@ -121,8 +124,8 @@ pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> 
 
 /// The last accepted order.
 pub(super) fn last_order(api: &Api, application: ApplicationId, service: &ServiceName) -> OrderAccepted {
-    let order = api.read(|state| state.backups_of(application, service).map_or(0, |backups| backups.orders));
-    let job = api.read(|state| state.job_of_order(application, service, Some(order)));
+    let order = api.read(|state| copies::backups_of(state, application, service).map_or(0, |backups| backups.orders));
+    let job = api.read(|state| job_of_order(state, application, service, Some(order)));
     OrderAccepted { order, at: None, job }
 }
 
@@ -134,7 +137,7 @@ pub(super) async fn wait_for_order(
     order: u64,
 ) -> ApiResult<()> {
     let mut changes = api.replica.changes();
-    let last_ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
+    let last_ended = |state: &State| Some(copies::backups_of(state, application, service)?.ended.clone());
 
     loop {
         if let Some(ended) = api.read(last_ended).ok_or_else(|| deleted_failure(service))?

@@ -13,6 +13,8 @@ use common::digest::Digest;
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
+use pacemaker_core::data::backups;
+use pacemaker_core::data::backups::buckets::needed_objects;
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
@@ -118,7 +120,7 @@ async fn matching_buckets(api: &Api, store: &BucketStore) -> BTreeSet<u32> {
         if !state.supports(Feature::BucketObjects) {
             return BTreeMap::new();
         }
-        state.needed_objects().into_iter().map(|(number, key)| (number, key.to_owned())).collect()
+        needed_objects(state).into_iter().map(|(number, key)| (number, key.to_owned())).collect()
     });
 
     let mut matching = BTreeSet::new();
@@ -194,7 +196,7 @@ fn known_buckets(api: &Api) -> KnownBuckets {
 
 async fn list_unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
     let KnownBuckets { buckets, cluster } = known_buckets(&api);
-    let known_objects = || api.read(State::known_objects);
+    let known_objects = || api.read(backups::buckets::known_objects);
 
     let mut backups = UnknownBackups::default();
     for bucket in buckets.values() {

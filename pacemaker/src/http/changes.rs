@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::api::changes::{ChangeFilter, ChangeView, LIST};
+use pacemaker_views::users::changes;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -15,6 +16,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call<(), ChangeFilter>) -> ApiResult<Vec<ChangeView>> {
     let limit = list_length(call.query.limit);
-    Ok(api
-        .read(|state| state.changes(call.query, limit, |state, role, scope| call.caller.has_role(state, role, scope))))
+    Ok(api.read(|state| {
+        changes::changes(state, call.query, limit, |state, role, scope| call.caller.has_role(state, role, scope))
+    }))
 }

@@ -12,7 +12,24 @@ use common::id::{HostPattern, NodeId};
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::routes::hostnames::old_hostnames;
 use pacemaker_raft::ProposeError;
+use pacemaker_views::applications::holes;
+use pacemaker_views::certificates::view::problems_of_certificates;
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::data::standbys::files::explain::problems_of_file_standbys;
+use pacemaker_views::data::standbys::postgres::explain::problems_of_standbys;
+use pacemaker_views::data::{problems_of_data, risks};
+use pacemaker_views::deployment::kept_paths;
+use pacemaker_views::health::condition;
+use pacemaker_views::instances::network_faults::describe_network_faults;
+use pacemaker_views::instances::problems::problems_of_instances;
+use pacemaker_views::isolation::view::isolation_problems;
+use pacemaker_views::managed_servers::programs::problems_of_programs;
+use pacemaker_views::network::firewall;
+use pacemaker_views::notifications::channels::problems_of_channels;
+use pacemaker_views::routes::addresses;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -58,9 +75,9 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
         Ok(ClusterView {
             id: cluster.id.to_owned(),
             hostname: cluster.hostname.to_owned(),
-            console_url: state.console_url(api.routers),
+            console_url: addresses::console_url(state, api.routers),
             public_api: state.node_by_key(&api.node_key).and_then(|node| state.node(node)?.public_api()),
-            former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
+            former_hostnames: old_hostnames(state).map(str::to_owned).collect(),
             leader: status.leader.and_then(|leader| node_of(&api, state, leader)),
             term: status.term,
             applied,
@@ -73,7 +90,7 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
     api.catch_up().await;
     // Without a leader, the request that follows waits for one, or fails with the better message.
     let reports = api.reports().await.unwrap_or_default();
-    let protocol = api.read(|state| state.common_protocol(&reports));
+    let protocol = api.read(|state| kept_paths::common_protocol(state, &reports));
     Ok(ProtocolView { protocol })
 }
 
@@ -96,31 +113,31 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
 
     api.read(|state| {
         for application in state.applications().values() {
-            let condition = state.condition(application);
+            let condition = condition::condition(state, application);
             if condition.state.is_problem() {
                 let line = format!("`{}` is {condition}", state.application_argument(application.id));
                 status.application_problems.push(line);
             }
         }
 
-        status.outdated = state.outdated(&reports, api.replica.now());
+        status.outdated = outdated::outdated(state, &reports, api.replica.now());
         let problems = &mut status.problems;
-        problems.extend(state.problems_of_data());
+        problems.extend(problems_of_data(state));
         // `pm dev` has no authority, and nobody expects it to survive its machine.
         if api.authority.is_some() {
-            problems.extend(state.copy_problems(wall_clock()));
+            problems.extend(risks::copy_problems(state, wall_clock()));
         }
-        problems.extend(state.problems_of_standbys());
-        problems.extend(state.problems_of_file_standbys(api.replica.now()));
-        problems.extend(state.problems_of_certificates(wall_clock()));
-        problems.extend(state.problems_of_backups(wall_clock()));
-        problems.extend(state.describe_network_faults(&reports));
-        problems.extend(state.problems_of_programs(&reports));
-        problems.extend(state.problems_of_instances(&reports));
-        problems.extend(state.problems_of_channels());
-        problems.extend(state.problems_of_recipes());
-        problems.extend(state.network_view(&reports).problems);
-        problems.extend(state.isolation_problems());
+        problems.extend(problems_of_standbys(state));
+        problems.extend(problems_of_file_standbys(state, api.replica.now()));
+        problems.extend(problems_of_certificates(state, wall_clock()));
+        problems.extend(problems_of_backups(state, wall_clock()));
+        problems.extend(describe_network_faults(state, &reports));
+        problems.extend(problems_of_programs(state, &reports));
+        problems.extend(problems_of_instances(state, &reports));
+        problems.extend(problems_of_channels(state));
+        problems.extend(holes::problems_of_recipes(state));
+        problems.extend(firewall::network_view(state, &reports).problems);
+        problems.extend(isolation_problems(state));
     });
 
     Ok(status)

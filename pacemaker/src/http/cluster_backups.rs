@@ -14,6 +14,7 @@ use common::api::sessions::PASSWORD_MIN_CHARACTERS;
 use common::secret::Secret;
 use pacemaker_core::command::{AcceptRisk, Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload};
 use pacemaker_core::records::cluster::LockedKey;
+use pacemaker_views::data::backups::cluster::cluster_backups_view;
 
 use crate::auth::authority::Authority;
 use crate::auth::random::random_key;
@@ -56,7 +57,7 @@ async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
-    let mut view = api.read(pacemaker_core::State::cluster_backups_view);
+    let mut view = api.read(cluster_backups_view);
     if api.backup_writer().is_none() {
         view.copies.clear();
     }

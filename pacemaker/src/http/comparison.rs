@@ -19,8 +19,8 @@ use common::id::ApplicationId;
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, Rejection};
-use pacemaker_core::definition::{Baseline, Rehearsal};
-use pacemaker_core::protection::NeededPoint;
+use pacemaker_views::definition::baseline::{self, Baseline, Rehearsal};
+use pacemaker_views::protection::changes::{self, NeededPoint};
 use serde_json::{Value, json};
 
 use super::Api;
@@ -113,7 +113,7 @@ impl Api {
     async fn rehearse(&self, commands: &[Command]) -> Result<Rehearsal, Rejection> {
         // Without a leader, only the written files are unknown.
         let reports = self.leader.node_reports().await.unwrap_or_default();
-        self.replica.copy().state.rehearse(commands, self.replica.now(), &reports)
+        baseline::rehearse(self.replica.copy().state, commands, self.replica.now(), &reports)
     }
 
     async fn send(&self, command: Command) -> ApiResult<Outcome> {
@@ -124,7 +124,7 @@ impl Api {
             })
             .unwrap_or_default();
 
-        match Self::change_copy(|state| state.apply_next(&command, self.replica.now())) {
+        match Self::change_copy(|state| baseline::apply_next(state, &command, self.replica.now())) {
             Some(result) => Ok(result?),
             None => Ok(self.proposer.propose(command).await??),
         }
@@ -175,7 +175,7 @@ pub(super) async fn try_out(api: &Api, request: Request, next: Next) -> Result<T
         DRY_RUN_STATE.scope(RefCell::new(copy), DRY_RUN_STORY.scope(RefCell::default(), handled)).await;
 
     match response.extensions_mut().remove() {
-        Some(Compared(comparison)) => Ok(TryOut { points: before.points_before(&after), after, comparison }),
+        Some(Compared(comparison)) => Ok(TryOut { points: changes::points_before(&before, &after), after, comparison }),
         None => Err(response),
     }
 }

@@ -15,6 +15,7 @@ use host::error_chain;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 use pacemaker_core::command::{AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron};
+use pacemaker_views::crons::views::{self, cron_run_view, cron_runs, find_crons};
 
 use super::users::invalid;
 use crate::consensus::peer_requests::{ANSWER_TIMEOUT, cron_log_path};
@@ -68,7 +69,7 @@ async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<
     };
 
     let limit = list_length(filter.limit);
-    let runs = api.read(|state| state.cron_runs(application, cron.as_ref(), filter.before, limit));
+    let runs = api.read(|state| cron_runs(state, application, cron.as_ref(), filter.before, limit));
     if runs.is_empty() {
         // This fails if the list is empty because the application does not exist.
         crons_of(&api, application)?;
@@ -213,7 +214,7 @@ fn log_response(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
 
 fn crons_of(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
     let wall_time = api.wall_clock.now();
-    api.read(|state| state.crons(application, wall_time)).ok_or_else(|| no_application(application))
+    api.read(|state| views::crons(state, application, wall_time)).ok_or_else(|| no_application(application))
 }
 
 /// Like [`find`], but in the newest state: the cron may have been deployed a moment ago.
@@ -229,7 +230,7 @@ async fn find_newest(api: &Api, application: ApplicationId, text: &str) -> ApiRe
 
 /// The cron that `text` names: `TYPE/NAME`, or a name that only one instance type has.
 fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey> {
-    let matches = api.read(|state| state.find_crons(application, text));
+    let matches = api.read(|state| find_crons(state, application, text));
     match &*matches {
         [key] => Ok(key.clone()),
         [first, second, ..] => Err(Failure::conflict(
@@ -249,7 +250,7 @@ fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey>
 }
 
 fn find_run(api: &Api, run: RunId) -> ApiResult<CronRunView> {
-    api.read(|state| state.cron_run_view(run)).ok_or_else(|| {
+    api.read(|state| cron_run_view(state, run)).ok_or_else(|| {
         Failure::not_found(
             "cron_run_not_found",
             format!(

@@ -18,11 +18,15 @@ use common::rights::UserRole;
 use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
-use pacemaker_core::definition::{Operation, read_manifest};
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::lookups::definitions::definition_of;
+use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Version;
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::definition::compile::{self, read_manifest};
+use pacemaker_views::definition::{self, deleted, operations, previews};
 
 use super::authentication::Caller;
 use super::compatibility::is_from_older_pm;
@@ -92,17 +96,17 @@ async fn values(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Overrides
 async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> ApiResult<Defined> {
     let derive = |state: &State| {
         let (application, workspace) = find_application(state, call.path)?;
-        let mut wanted = state.definition_of(application);
+        let mut wanted = definition_of(state, application);
         // After a failed first deployment, the values must fit the manifest that is tried again.
         wanted.code = application.current_or_newest().map(Version::code);
 
         for (position, instance_type) in chosen_types(&wanted, &call.body)?.iter().enumerate() {
             if let Some(image) = &call.body.image {
-                wanted.set_image(instance_type, image)?;
+                compile::set_image(&mut wanted, instance_type, image)?;
             }
             // Only the first of the chosen types gets the port.
             for (key, value) in call.body.values.iter().filter(|(key, _)| position == 0 || *key != "port") {
-                wanted.set(instance_type, key, value.as_deref())?;
+                compile::set_key(&mut wanted, instance_type, key, value.as_deref())?;
             }
         }
 
@@ -130,7 +134,7 @@ async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> A
         let promotes_image = call.body.image.is_some() && !call.body.no_promote;
         Ok(Define {
             observation: if promotes_image { observation(state, &call.headers) } else { None },
-            ..state.define(&workspace, &application.name, wanted, operation)?
+            ..compile::define(state, &workspace, &application.name, wanted, operation)?
         })
     };
 
@@ -148,7 +152,7 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
         definition.types().filter(|spec| spec.static_files.is_none()).map(|spec| spec.name.clone()).collect();
     let chosen = match (&request.instance_type, &request.image) {
         (Some(instance_type), _) => vec![instance_type.clone()],
-        (None, Some(image)) => definition.types_for_image(image),
+        (None, Some(image)) => compile::types_for_image(definition, image),
         (None, None) => {
             candidates.iter().filter(|name| candidates.len() == 1 || name.as_str() == "web").cloned().collect()
         }
@@ -164,9 +168,9 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
 /// The command that runs the code of a release with the current settings.
 fn define_from_release(state: &State, id: ApplicationId, release: &Version) -> ApiResult<Define> {
     let (application, workspace) = find_application(state, id)?;
-    let mut wanted = state.definition_of(application);
+    let mut wanted = definition_of(state, application);
     wanted.code = Some(release.code());
-    Ok(state.define(&workspace, &application.name, wanted, Operation::Reuse(release.number))?)
+    Ok(compile::define(state, &workspace, &application.name, wanted, Operation::Reuse(release.number))?)
 }
 
 async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRollback>) -> ApiResult<JobStarted> {
@@ -174,7 +178,7 @@ async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRo
         let (application, _) = find_application(state, call.path)?;
         let release = match call.body.release {
             Some(number) => application.versions.get(&number),
-            None => application.previous_code(),
+            None => definition::previous_code(application),
         };
         let Some(release) = release else {
             return Err(Failure::conflict(
@@ -215,7 +219,7 @@ pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Opt
         };
 
         let is_built_but_untried = release.is_untried && release.package.is_some();
-        let is_outdated = number.is_none() || application.has_changed_since(release);
+        let is_outdated = number.is_none() || definition::has_changed_since(application, release);
         if !is_built_but_untried || !is_outdated {
             return None;
         }
@@ -254,8 +258,17 @@ async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishReques
             return Err(invalid("Only an application with a current release can be published."));
         }
 
-        let wanted = state.definition(target, &original.name).published(state.definition_of(original));
-        Ok(state.define(target, &original.name, wanted, Operation::Transfer(DataSource::Published(call.path)))?)
+        let wanted = operations::published(
+            definition::definition(state, target, &original.name),
+            definition_of(state, original),
+        );
+        Ok(compile::define(
+            state,
+            target,
+            &original.name,
+            wanted,
+            Operation::Transfer(DataSource::Published(call.path)),
+        )?)
     };
 
     job_started(&define(&api, call.key, derive).await?, Vec::new())
@@ -265,8 +278,8 @@ async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequ
     let workspace = &call.path;
     let name = &call.body.application;
     let derive = |state: &State| {
-        let wanted = state.undeleted(workspace, name)?;
-        Ok(state.define(workspace, name, wanted, Operation::Transfer(DataSource::FinalBackups))?)
+        let wanted = deleted::undeleted(state, workspace, name)?;
+        Ok(compile::define(state, workspace, name, wanted, Operation::Transfer(DataSource::FinalBackups))?)
     };
     job_started(&define(&api, call.key, derive).await?, Vec::new())
 }
@@ -274,7 +287,7 @@ async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequ
 async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PreviewsRequest>) -> ApiResult<Defined> {
     let derive = |state: &State| {
         let (application, workspace) = find_application(state, call.path)?;
-        let mut wanted = state.definition_of(application);
+        let mut wanted = definition_of(state, application);
 
         let previews = &mut wanted.previews;
         for SettingChange { name, value, is_secret, .. } in &call.body.variables {
@@ -290,7 +303,7 @@ async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Previews
             previews.scrub = Some(command.clone()).filter(|command| !command.trim().is_empty());
         }
 
-        let define = state.define(&workspace, &application.name, wanted, Operation::Edit)?;
+        let define = compile::define(state, &workspace, &application.name, wanted, Operation::Edit)?;
         check_scrub(state, &call.caller, &define)?;
         Ok(define)
     };
@@ -305,14 +318,14 @@ pub(super) fn check_scrub(state: &State, caller: &Caller, define: &Define) -> Ap
         return Ok(());
     }
 
-    let scope = state.deployment_scope(&define.workspace, &define.application).unwrap_or(Scope::Cluster);
+    let scope = deployment_scope(state, &define.workspace, &define.application).unwrap_or(Scope::Cluster);
     if !caller.has_role(state, UserRole::Operator, scope) {
         let reason = "To give previews a copy of the data, you need the role `operator`.";
         return Err(Failure::token_forbids(reason));
     }
 
     if let Some(application) = state.deployed_to(&define.workspace, &define.application) {
-        state.check_scrub(application, &define.wanted)?;
+        previews::check_scrub(state, application, &define.wanted)?;
     }
     Ok(())
 }

@@ -18,12 +18,17 @@ use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, CommitPackage, DeployedSource, Outcome};
-use pacemaker_core::deployment::{
-    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, ResolvedImages, Surroundings,
-};
+use pacemaker_core::command::{Command, CommitPackage, Outcome};
+use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::deployment::images::ResolvedImages;
+use pacemaker_views::deployment::{
+    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, Surroundings,
+    derive_deployment,
+};
+use pacemaker_views::nodes::offers;
+use pacemaker_views::releases::deploy::{self, DeployedSource};
 
 use self::request::Submission;
 use super::comparison::{is_dry_run, is_try_out};
@@ -100,7 +105,7 @@ pub(crate) async fn rebuild(
 
 /// The source of the application's current release.
 fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedSource> {
-    api.read(|state| state.deployed(application)).ok_or_else(|| {
+    api.read(|state| deploy::deployed(state, application)).ok_or_else(|| {
         let detail = "The application has no current release to deploy: promote a release, or deploy a new one first.";
         Failure::conflict("version_state", "The application has no current release.", detail)
     })
@@ -126,7 +131,9 @@ async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission:
     check_source(api, caller, &request).await?;
 
     // Only a dry run has a copy of the state. In the copy, a running job is set aside.
-    if let Some(job) = Api::change_copy(|state| state.set_aside_job(workspace, name)).flatten() {
+    if let Some(job) =
+        Api::change_copy(|state| pacemaker_core::deployment::set_aside_job(state, workspace, name)).flatten()
+    {
         plan.push(PlanItem::notice(format!("job {job} is still running, so this compares with the release before it")));
     }
 
@@ -157,7 +164,7 @@ fn with_keys(mut commands: Vec<Command>, key: &IdempotencyKey) -> Vec<Command> {
 /// Refuses a source that the caller must upload first, or whose upload would be in vain. A dry run needs no upload.
 async fn check_source(api: &Api, caller: &Caller, request: &DeploymentRequest) -> ApiResult<()> {
     let source = &request.content.source;
-    api.read(|state| state.check_before_upload(source, &request.checked.spec))?;
+    api.read(|state| offers::check_before_upload(state, source, &request.checked.spec))?;
 
     // A try-out checks the source too: a request that only leads to the upload must not use up an approval.
     let must_be_uploaded = !is_dry_run() || is_try_out();
@@ -181,7 +188,7 @@ async fn derive(api: &Api, request: &DeploymentRequest, images: &mut ResolvedIma
     loop {
         let derived = api.read(|state| {
             let open = &|name: &str, Sealed(sealed): &Sealed| api.context.sealer.open(name, sealed).ok();
-            state.derive_deployment(request, Surroundings { reports, images, open })
+            derive_deployment(state, request, Surroundings { reports, images, open })
         });
 
         match derived {
@@ -208,7 +215,7 @@ pub(crate) fn may_deploy(
     workspace: &WorkspaceStub,
     name: &ApplicationName,
 ) -> ApiResult<()> {
-    let scope = state.deployment_scope(workspace, name).unwrap_or(Scope::Cluster);
+    let scope = deployment_scope(state, workspace, name).unwrap_or(Scope::Cluster);
     if caller.has_role(state, UserRole::Developer, scope) {
         return Ok(());
     }

@@ -9,9 +9,13 @@ use common::id::ApplicationName;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{Define, Rejection};
-use pacemaker_core::definition::{Operation, Unmentioned};
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::lookups::definitions::definition_of;
+use pacemaker_core::lookups::scopes::workspace_scope;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::definition::document::{self, Unmentioned};
+use pacemaker_views::definition::{self, compile};
 
 use super::Api;
 use super::authentication::Caller;
@@ -37,11 +41,11 @@ async fn export(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<D
     let workspace = workspace.ok_or_else(|| invalid("The parameter `workspace` is missing."))?;
 
     api.read(|state| {
-        let scope = state.workspace_scope(&workspace);
+        let scope = workspace_scope(state, &workspace);
         let applications = readable(state, &call.caller)
             .filter(|application| scope == Some(Scope::Workspace(application.workspace)))
             .filter(|application| name.as_ref().is_none_or(|name| application.name.is_same(name)))
-            .map(|application| (application.name.clone(), state.definition_of(application).export()))
+            .map(|application| (application.name.clone(), document::export(definition_of(state, application))))
             .collect();
         Ok(Document { applications })
     })
@@ -71,7 +75,7 @@ fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &Applica
     let document = request.document.applications[name].clone();
     may_deploy(state, caller, workspace, name)?;
 
-    let mut wanted = state.definition(workspace, name);
+    let mut wanted = definition::definition(state, workspace, name);
     if let Some(id) = &document.code
         && wanted.code.as_ref().is_none_or(|code| code.id() != *id)
     {
@@ -87,9 +91,8 @@ fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &Applica
     }
 
     let unmentioned = if request.prune { Unmentioned::Prune } else { Unmentioned::Keep };
-    let define = wanted
-        .applied(document, unmentioned)
-        .and_then(|wanted| state.define(workspace, name, wanted, Operation::Edit))
+    let define = document::applied(wanted, document, unmentioned)
+        .and_then(|wanted| compile::define(state, workspace, name, wanted, Operation::Edit))
         .map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
     check_scrub(state, caller, &define)?;
     Ok(define)

@@ -7,6 +7,9 @@ use common::api::domains::{ADD, AddDomain as AddDomainRequest, CHECK, DomainChec
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
 use pacemaker_core::records::certificates::Authority;
+use pacemaker_views::certificates::due::router_addresses;
+use pacemaker_views::certificates::view::domains_view;
+use pacemaker_views::routes::addresses;
 
 use crate::duties::certificates::lookup::{Resolution, resolve};
 use crate::http::Api;
@@ -25,7 +28,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainV
 }
 
 fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
-    api.read(|state| state.domains_view(application)).ok_or_else(|| {
+    api.read(|state| domains_view(state, application)).ok_or_else(|| {
         let reason = format!("There is no application {application}.");
         Failure::not_found("application_not_found", reason)
     })
@@ -69,9 +72,9 @@ async fn check(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiRe
             Some(Authority::Own(_)) | None => HTTP_PORT,
         };
         let cluster = state.cluster().map(|cluster| cluster.id.to_owned());
-        (cluster.unwrap_or_default(), port, state.router_addresses())
+        (cluster.unwrap_or_default(), port, router_addresses(state))
     });
-    let router_port = api.read(|state| state.router_ports(api.routers)).http;
+    let router_port = api.read(|state| addresses::router_ports(state, api.routers)).http;
 
     // A lookup can take ten seconds, so clients would not wait for two in a row.
     let (lookup, is_at_other_port) = tokio::join!(resolve(name, port, &cluster), async {

@@ -13,7 +13,7 @@ use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
 use pacemaker_console::LocalRead;
-use pacemaker_core::protection::{Policy, Subject};
+use pacemaker_views::protection::policy::{Policy, Subject};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -16,6 +16,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use pacemaker_core::command::{Command, WantFetch};
 use pacemaker_core::records::repositories::{BRANCH, Repository};
+use pacemaker_core::repositories::connection;
 use serde_json::Value;
 
 use crate::duties::repositories::{Repositories, Secrets};
@@ -95,7 +96,7 @@ async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
         return Err(Failure::unavailable("not_ready", reason));
     }
 
-    let lookup = || api.read(|state| state.repository(application).cloned());
+    let lookup = || api.read(|state| connection::repository(state, application).cloned());
     if lookup().is_err() {
         api.attempts.take()?;
         api.catch_up().await;

@@ -17,6 +17,7 @@ use common::time::Timestamp;
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAuthority};
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
+use pacemaker_views::certificates::view::{certificates_view, describe_certificate};
 
 use crate::duties::certificates::{for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key};
 use crate::http::Api;
@@ -67,7 +68,7 @@ fn without_keys(mut certificates: Certificates) -> Certificates {
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<CertificatesView> {
     let now = wall_clock();
-    Ok(api.read(|state| state.certificates_view(now)))
+    Ok(api.read(|state| certificates_view(state, now)))
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResult<CertificateView> {
@@ -79,7 +80,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResul
     }
 
     let certificate = seal_certificate(&api.context.sealer, parsed, None);
-    let view = certificate.view();
+    let view = describe_certificate(&certificate);
     let command = Command::KeepCertificate(KeepCertificate { certificate, at });
     api.propose(call.key.attach_to(command)).await?;
     Ok(view)

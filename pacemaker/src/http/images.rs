@@ -38,7 +38,8 @@ pub(super) async fn pin_definition(api: &Api, define: &mut Define) -> ApiResult<
             names.insert(name.to_owned(), digest.map(str::to_owned));
         }
         if lost_port_override {
-            let types = pacemaker_core::definition::read_manifest(&code.manifest, overrides)?.spec.instance_types;
+            let types =
+                pacemaker_views::definition::compile::read_manifest(&code.manifest, overrides)?.spec.instance_types;
             instance_type.sandbox.port = types
                 .iter()
                 .find(|declared| declared.name == instance_type.name)

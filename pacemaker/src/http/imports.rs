@@ -9,7 +9,8 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{OrderBackup, RecordTransfer};
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use crate::http::Api;
@@ -48,7 +49,8 @@ async fn finish(api: Arc<Api>, call: Call<ImportPath>) -> ApiResult<()> {
     check_not_a_copy(&api, owner, &name, number)?;
 
     let mut changes = api.replica.changes();
-    let is_busy = |state: &State| state.backups_of(owner, &name).is_some_and(|backups| backups.wanted.is_some());
+    let is_busy =
+        |state: &State| copies::backups_of(state, owner, &name).is_some_and(|backups| backups.wanted.is_some());
     // Loading may have taken hours, so a backup in progress must not make the import fail.
     while api.read(is_busy) && changes.changed().await.is_ok() {}
 
@@ -68,8 +70,9 @@ async fn abandon(api: Arc<Api>, call: Call<ImportPath, NoQuery>) -> ApiResult<()
 /// Refuses the number of a restored copy, whose database is named in the same way as an import's.
 fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, number: u64) -> ApiResult<()> {
     let has_number = |backup: &Backup| matches!(backup.place, BackupLocation::Beside { order, .. } if order == number);
-    let is_copy =
-        api.read(|state| state.backups_of(owner, service).is_some_and(|backups| backups.kept.iter().any(has_number)));
+    let is_copy = api.read(|state| {
+        copies::backups_of(state, owner, service).is_some_and(|backups| backups.kept.iter().any(has_number))
+    });
 
     if is_copy {
         let reason = format!("{number} is not the number of an import into `{service}`.");

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::isolation::{CHANGE, IsolationChange, IsolationView, VIEW};
-use pacemaker_core::State;
 use pacemaker_core::command::{ChangeIsolation, Command};
+use pacemaker_views::isolation::view::isolation_view;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -16,7 +16,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<IsolationView> {
-    Ok(api.read(State::isolation_view))
+    Ok(api.read(isolation_view))
 }
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, IsolationChange>) -> ApiResult<()> {

@@ -17,7 +17,9 @@ use common::rights::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::command::{AbortJob, Command, SetFindings};
+use pacemaker_core::lookups::jobs::visible_jobs;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::applications::view::job_view;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -61,7 +63,7 @@ async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
             let shows_data_jobs = filter.data == Some(true);
             (shows_runs || kind != JobKind::Run) && (shows_data_jobs || !kind.is_about_data())
         };
-        state.visible_jobs(filter.application, filter.before, is_listed, limit, can_view)
+        visible_jobs(state, filter.application, filter.before, is_listed, limit, can_view)
     });
     Ok(jobs)
 }
@@ -80,7 +82,7 @@ async fn view(
                 return Ok(None);
             }
 
-            let mut view = state.job_view(job, api.routers).ok_or_else(|| job_not_found(job))?;
+            let mut view = job_view(state, job, api.routers).ok_or_else(|| job_not_found(job))?;
             let version = state
                 .applications()
                 .get(&view.job.application)

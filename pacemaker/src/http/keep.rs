@@ -15,11 +15,15 @@ use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::Method;
+use pacemaker_core::command::{Command, KeepFoundData, KeepPaths, Outcome};
+use pacemaker_core::kept_paths;
+use pacemaker_core::lookups::definitions::definition_of;
+use pacemaker_core::lookups::kept_paths::{due_search, nodes_of_writers};
+use pacemaker_core::records::applications::Application;
+use pacemaker_views::deployment::kept_paths::{check_hearts_keep_paths, check_space_to_keep};
+use pacemaker_views::releases::deploy;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-use pacemaker_core::command::{Command, KeepFoundData, KeepPaths, Outcome};
-use pacemaker_core::records::applications::Application;
 
 use crate::http::Api;
 use crate::http::compatibility::protocol_of;
@@ -56,7 +60,7 @@ async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) 
     }
 
     let outcome = api.propose(call.key.attach_to(Command::KeepPaths(command))).await?;
-    let notices = Vec::from_iter(api.read(|state| state.cost_of_keeping(call.path)).map(notice));
+    let notices = Vec::from_iter(api.read(|state| kept_paths::cost_of_keeping(state, call.path)).map(notice));
     let job = if matches!(outcome, Outcome::Job { .. }) { Some(job_started(&outcome, notices)?) } else { None };
     Ok(KeepChanged { job })
 }
@@ -98,8 +102,8 @@ async fn examine_files(
         let mut nodes = Vec::from_iter(state.nodes().iter().map(|node| node.id));
         nodes.retain(|node| !application.has_files || application.data_node == Some(*node));
         nodes.retain(|node| !state.is_silent(*node));
-        let kept_paths = state.definition_of(application).kept_paths().to_vec();
-        ApiResult::Ok((nodes, state.nodes_of_writers(application), kept_paths))
+        let kept_paths = definition_of(state, application).kept_paths().to_vec();
+        ApiResult::Ok((nodes, nodes_of_writers(state, application), kept_paths))
     })?;
 
     let new_paths = Vec::from_iter(paths.iter().filter(|path| !path.is_in(&kept_paths)));
@@ -189,7 +193,7 @@ fn describe_conflict(versions: &[FileVersion]) -> String {
 /// Returns none if the job is not waiting for a search.
 pub(crate) async fn search_data(api: &Api, job: JobId) -> Option<Command> {
     let mut results = Vec::new();
-    for (id, node) in api.read(|state| state.due_search(job))?.1 {
+    for (id, node) in api.read(|state| due_search(state, job))?.1 {
         let body = json!(id);
         let mut paths: Option<Vec<KeptPath>> = ask(api, node, keep::DATA_PATHS, &body).await;
         if paths.is_none() {
@@ -243,9 +247,9 @@ fn refusal(reason: &str) -> Failure {
 pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths: &[KeptPath]) -> ApiResult<()> {
     let reports = api.reports().await?;
     api.read(|state| {
-        state.check_hearts_keep_paths(&reports, paths, None)?;
+        check_hearts_keep_paths(state, &reports, paths, None)?;
         if let Some(id) = id {
-            state.check_space_to_keep(&reports, id)?;
+            check_space_to_keep(state, &reports, id)?;
         }
         Ok(())
     })
@@ -253,11 +257,11 @@ pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths:
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    if let Some(paths) = api.read(|state| Some(state.deployed(id)?.suggested_keep))
+    if let Some(paths) = api.read(|state| Some(deploy::deployed(state, id)?.suggested_keep))
         && !paths.is_empty()
     {
         let reports = api.reports().await?;
-        api.read(|state| state.check_hearts_keep_paths(&reports, &paths, Some(node)))?;
+        api.read(|state| check_hearts_keep_paths(state, &reports, &paths, Some(node)))?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use common::rights::UserRole;
 use pacemaker_core::command::{AddLogDrain, Command, RemoveLogDrain};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::log_drains::log_drain_view;
 use reqwest::Url;
 
 use crate::http::Api;
@@ -38,7 +39,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrai
             let reason = format!("There is no application {}.", call.path);
             return Err(Failure::not_found("application_not_found", reason));
         }
-        Ok(state.log_drains(call.path).iter().map(|drain| state.log_drain_view(drain, &reports)).collect())
+        Ok(state.log_drains(call.path).iter().map(|drain| log_drain_view(state, drain, &reports)).collect())
     })
 }
 

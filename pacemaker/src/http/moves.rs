@@ -8,6 +8,9 @@ use common::api::{JobStarted, NoQuery};
 use common::id::NodeId;
 use pacemaker_core::command::{Command, MoveInstance, Rebalance};
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_views::data::standbys::files::explain::standbys_after_losing;
+use pacemaker_views::instances::spread;
+use pacemaker_views::instances::spread::loss::consequences_of_losing;
 
 use crate::http::Api;
 use crate::http::deployments::job_started;
@@ -26,7 +29,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
     let reports = node_reports(&api).await?;
-    Ok(api.read(|state| state.rebalancing(&reports)))
+    Ok(api.read(|state| spread::rebalancing(state, &reports)))
 }
 
 async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
@@ -37,7 +40,7 @@ async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> A
 
 async fn rebalance(api: Arc<Api>, call: Call) -> ApiResult<JobStarted> {
     let reports = node_reports(&api).await?;
-    let moves = api.read(|state| state.rebalancing(&reports)).len();
+    let moves = api.read(|state| spread::rebalancing(state, &reports)).len();
     let command = Command::Rebalance(Rebalance { moves });
     job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
@@ -52,8 +55,8 @@ async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
     let node = call.path;
     let now = api.replica.now();
     let loss = api.read(|state| {
-        let mut loss = state.consequences_of_losing(node, &reports, voters.len(), &reachable)?;
-        loss.suffers.extend(state.standbys_after_losing(node, now));
+        let mut loss = consequences_of_losing(state, node, &reports, voters.len(), &reachable)?;
+        loss.suffers.extend(standbys_after_losing(state, node, now));
         Some(loss)
     });
     loss.ok_or_else(|| missing(call.path))

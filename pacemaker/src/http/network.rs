@@ -13,6 +13,8 @@ use common::id::NodeId;
 use common::mesh::TunnelStatus;
 use common::protocol::Feature;
 use pacemaker_core::command::{ChangeNetwork, Command, ReportTunnel, SetPublicAddresses};
+use pacemaker_views::network::firewall;
+use pacemaker_views::network::tunnels::{self, tunnel_of};
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -33,7 +35,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<NetworkView> {
     // During an election, only the failures of single nodes are unknown.
     let reports = api.leader.node_reports().await.unwrap_or_default();
-    Ok(api.read(|state| state.network_view(&reports)))
+    Ok(api.read(|state| firewall::network_view(state, &reports)))
 }
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, NetworkChange>) -> ApiResult<()> {
@@ -49,14 +51,14 @@ async fn set_addresses(api: Arc<Api>, call: Call<NodeId, NoQuery, PublicAddresse
 async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> ApiResult<Response> {
     // A node is ahead if this pacemaker lags, or after a restore. Only after a restore should the node go back to an
     // older mesh.
-    if api.read(|state| state.mesh_generation().unwrap_or_default()) < query.after {
+    if api.read(|state| tunnels::mesh_generation(state).unwrap_or_default()) < query.after {
         api.proposer.barrier().await?;
     }
 
     watch(&api, &query, |api, after| {
         Ok(api.read(|state| {
-            let has_changed = state.mesh_generation()? != after;
-            if has_changed { state.mesh() } else { None }
+            let has_changed = tunnels::mesh_generation(state)? != after;
+            if has_changed { tunnels::mesh(state) } else { None }
         }))
     })
     .await
@@ -72,7 +74,7 @@ async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>)
         status.addresses.clear();
     }
 
-    if api.read(|state| state.tunnel_of(node) != Some(&status)) {
+    if api.read(|state| tunnel_of(state, node) != Some(&status)) {
         api.propose(call.key.attach_to(Command::ReportTunnel(ReportTunnel { node, status }))).await?;
     }
     Ok(())

@@ -19,6 +19,8 @@ use host::error_chain;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, StatusCode};
 use pacemaker_core::command::{Command, DescribeNode, Outcome, RegisterNode};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::routes::addresses;
 
 use crate::http::authentication::{Caller, removed};
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -93,8 +95,8 @@ async fn assignment(
                 return Ok(None);
             }
 
-            let mut assignment = state.assignment(node, term).ok_or_else(|| missing(node))?;
-            let addresses = state.addresses(api.routers);
+            let mut assignment = assignment::assignment(state, node, term).ok_or_else(|| missing(node))?;
+            let addresses = addresses::addresses(state, api.routers);
             let instances = assignment.instances.iter_mut().map(|instance| &mut instance.subject);
             let builds = assignment.builds.iter_mut().map(|build| &mut build.subject);
             for subject in instances.chain(builds) {

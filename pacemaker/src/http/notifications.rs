@@ -12,8 +12,11 @@ use common::id::ChannelId;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddChannel, Command, RecordDelivery, RemoveChannel, SetHeartbeat, SetMailServer};
+use pacemaker_core::lookups::scopes::workspace_scope;
+use pacemaker_core::notifications::channels::channel_of;
 use pacemaker_core::records::notifications::{Channel, Delivery, Heartbeat, MailServer, Subscription};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::notifications::channels::channel_view;
 
 use crate::duties::notifications::{CHANNEL_SEAL_NAME, MAIL_PASSWORD, check_mail_server, receiver_of};
 use crate::http::Api;
@@ -60,7 +63,7 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
         state
             .channels()
             .filter(|(_, channel)| has_role(state, &call.caller, UserRole::Viewer, &channel.subscription))
-            .filter_map(|(id, _)| state.channel_view(id))
+            .filter_map(|(id, _)| channel_view(state, id))
             .collect()
     }))
 }
@@ -88,7 +91,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
                 Some(Scope::Cluster)
             }
             ChannelScope::Cluster => Some(Scope::Cluster),
-            ChannelScope::Workspace(stub) => state.workspace_scope(stub),
+            ChannelScope::Workspace(stub) => workspace_scope(state, stub),
             ChannelScope::Application(id) => state.application_name(*id).map(|_| Scope::Application(*id)),
         };
         let scope_not_found = || Failure::not_found("scope_not_found", "There is no such workspace or application.");
@@ -110,7 +113,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
     })?;
 
     api.propose(call.key.attach_to(Command::AddChannel(AddChannel(subscription.clone())))).await?;
-    api.read(|state| state.channel_view(state.channel_of(&subscription)?))
+    api.read(|state| channel_view(state, channel_of(state, &subscription)?))
         .ok_or_else(|| Failure::not_found("channel_not_found", "The channel was removed in the meantime."))
 }
 

@@ -10,6 +10,7 @@ use common::shared_directory::SharedStorage;
 use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
 use pacemaker_core::records::services::Offer;
+use pacemaker_views::services::offers::offer_views;
 
 use crate::auth::sealing::OFFER_SEAL_NAME;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -23,7 +24,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
     let (mut offers, visible_workspaces) =
-        api.read(|state| (state.offer_views(), workspaces::visible(state, &call.caller)));
+        api.read(|state| (offer_views(state), workspaces::visible(state, &call.caller)));
     // An offer without workspaces is for all of them. An offer that is only for workspaces that the caller cannot see
     // is left out.
     offers.retain_mut(|offer| {

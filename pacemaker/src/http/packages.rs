@@ -22,11 +22,12 @@ use common::digest::Digest;
 use futures_util::{Stream, StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::{HeaderMap, HeaderValue, StatusCode};
-use pacemaker_core::applications::no_package;
 use pacemaker_core::command::{Command, CommitPackage};
 use pacemaker_core::limits::PACKAGE_GRACE;
+use pacemaker_core::lookups::releases::no_package;
 use pacemaker_core::records::users::Author;
 use pacemaker_raft::ProposeError;
+use pacemaker_views::packages::stored::{is_referenced, may_use_package};
 
 use crate::auth::random::random_key;
 use crate::http::Api;
@@ -286,7 +287,7 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
         return true;
     };
 
-    let check = || api.read(|state| state.may_use_package(&user.holder, digest));
+    let check = || api.read(|state| may_use_package(state, &user.holder, digest));
     if check() {
         return true;
     }
@@ -300,7 +301,7 @@ async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
     let now = api.replica.now();
     let needs_renewal = api.read(|state| {
         state.packages().get(digest).is_some_and(|record| {
-            let is_released = record.was_used && !state.is_referenced(digest);
+            let is_released = record.was_used && !is_referenced(state, digest);
             is_released || now.since(record.committed).0 > PACKAGE_GRACE.0 / 2
         })
     });

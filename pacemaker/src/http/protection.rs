@@ -19,7 +19,9 @@ use common::api::{JobStarted, NoQuery};
 use common::id::ApplicationId;
 use common::rights::UserRole;
 use pacemaker_core::command::{Command, DecideApproval, Protect, ReturnToPoint, SetApprovers};
+use pacemaker_core::protection::{self, approvals, has_protection};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::protection::protection_view;
 
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
@@ -43,13 +45,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ProtectionView> {
     let now = api.replica.now();
-    Ok(api.read(|state| state.protection_view(call.path, now))?)
+    Ok(api.read(|state| protection_view(state, call.path, now))?)
 }
 
 async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> ApiResult<()> {
     // The first protection gives its approvers a say in the whole cluster.
     api.read(|state| match call.caller.user() {
-        Some(user) if !state.has_protection() && !call.caller.has_role(state, UserRole::Admin, Scope::Cluster) => {
+        Some(user) if !has_protection(state) && !call.caller.has_role(state, UserRole::Admin, Scope::Cluster) => {
             Err(user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
         }
         Some(_) | None => Ok(()),
@@ -97,9 +99,9 @@ fn visible_requests(api: &Api, caller: &Caller) -> Vec<ApprovalView> {
     let holder = &user.holder;
 
     api.read(|state| {
-        let is_approver = holder.is_login && holder.user.as_ref().is_some_and(|name| state.is_approver(name));
-        state
-            .open_requests(now)
+        let is_approver =
+            holder.is_login && holder.user.as_ref().is_some_and(|name| protection::is_approver(state, name));
+        approvals::open_requests(state, now)
             .filter(|request| is_approver || caller.has_role(state, UserRole::Developer, request.scope))
             .map(|request| request.view.clone())
             .collect()

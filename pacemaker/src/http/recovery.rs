@@ -6,6 +6,8 @@ use common::api::NoQuery;
 use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest};
 use common::id::{ApplicationId, ServiceName};
 use pacemaker_core::command::{Command, OrderRecovery};
+use pacemaker_core::data::archives::recovery;
+use pacemaker_core::data::lost::is_lost;
 
 use super::backups::copy_failed;
 use crate::http::Api;
@@ -20,7 +22,7 @@ async fn archive(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> Api
     let (application, service) = call.path;
     let now = api.replica.now();
     complete_archive(&api, application, &service).await?;
-    Ok(api.read(|state| state.archive_view(application, &service, now))?)
+    Ok(api.read(|state| recovery::archive_view(state, application, &service, now))?)
 }
 
 async fn recover(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, RecoverRequest>) -> ApiResult<()> {
@@ -31,7 +33,7 @@ async fn recover(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery
 
 /// Adds what only the bucket knows to the archive of a lost service, before a source is chosen.
 pub(super) async fn complete_archive(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<()> {
-    if !api.read(|state| state.is_lost(application, service)) {
+    if !api.read(|state| is_lost(state, application, service)) {
         return Ok(());
     }
     api.backups().read_index(&(application, service.clone())).await.map_err(|error| copy_failed(service, &error))

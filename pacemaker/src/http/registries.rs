@@ -9,6 +9,7 @@ use common::application::image::{RegistryAccess, registry_name};
 use common::id::WorkspaceStub;
 use pacemaker_core::command::{Command, SetRegistry};
 use pacemaker_core::records::settings::Registry;
+use pacemaker_views::workspaces;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -31,7 +32,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<Vec<RegistryView>> {
-    Ok(api.read(|state| state.registries(&call.path).map(|(view, _)| view).collect()))
+    Ok(api.read(|state| workspaces::registries(state, &call.path).map(|(view, _)| view).collect()))
 }
 
 async fn add(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, NewRegistry>) -> ApiResult<RegistryView> {

@@ -14,8 +14,12 @@ use common::repository::{ForgeAction, ForgeResult, Keys};
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RecordHook, RenewRepositoryKeys, WantFetch};
+use pacemaker_core::lookups::scopes::{deployment_scope, scope_names};
 use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::repositories::watch::last_error;
+use pacemaker_core::repositories::{commits, connection};
+use pacemaker_views::repositories::connection::describe_repository;
 
 use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
@@ -46,7 +50,7 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
     let before = api.read(|state| known_repository(state, &wanted).cloned());
     wanted.branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone()).filter(|branch| branch != HEAD);
     let mut watch = api.read(|state| watch_of(state, &wanted))?;
-    let is_replaced = |state: &State| Some(state.deployed_to(workspace, name)?.is_branch_replaced());
+    let is_replaced = |state: &State| Some(commits::is_branch_replaced(state.deployed_to(workspace, name)?));
     let keeps_release = api.read(is_replaced) == Some(true);
     if keeps_release {
         // No fetch follows, so the next look must find a newer commit. An older leader's look would undo the rollback.
@@ -95,7 +99,7 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
 async fn renew(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Keys>) -> ApiResult<()> {
     let application = call.path;
     let mut keys = call.body;
-    let repository = api.read(|state| state.repository(application).cloned())?;
+    let repository = api.read(|state| connection::repository(state, application).cloned())?;
     let refuse = |reason: &'static str| Err(Failure::bad_request("repository_invalid", reason));
     let Some(Secrets { keys: old_keys, hook }) = Secrets::open(&repository.secrets, &api.context) else {
         return refuse("Could not decrypt its keys: disconnect the repository, then connect it.");
@@ -146,8 +150,8 @@ async fn add_hook(
 
 /// The repository that the application has now, whatever its address.
 fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<&'a Repository> {
-    match state.deployment_scope(&wanted.workspace, &wanted.application)? {
-        Scope::Application(application) => state.repository(application).ok(),
+    match deployment_scope(state, &wanted.workspace, &wanted.application)? {
+        Scope::Application(application) => connection::repository(state, application).ok(),
         Scope::Cluster | Scope::Workspace(_) => None,
     }
 }
@@ -166,7 +170,7 @@ fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
     }
 
     let needs_deployment = existing.is_some_and(|existing| {
-        existing.branch != wanted.branch || existing.folder != wanted.folder || existing.last_error().is_some()
+        existing.branch != wanted.branch || existing.folder != wanted.folder || last_error(existing).is_some()
     });
     if !watch.waits_for_checks || needs_deployment {
         watch.head = None;
@@ -257,7 +261,7 @@ fn check_url(url: &str) -> ApiResult<()> {
 }
 
 fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResult<ApplicationId> {
-    match api.read(|state| state.deployment_scope(workspace, name)) {
+    match api.read(|state| deployment_scope(state, workspace, name)) {
         Some(Scope::Application(id)) => Ok(id),
         _ => Err(Failure::not_found("application_not_found", "The application was deleted in the meantime.")),
     }
@@ -273,8 +277,10 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryV
 
 fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
     let hook = api.public_url(&HOOK.path_to(&application));
-    let view =
-        api.read(|state| state.repository(application).map(|repository| repository.view(state, application, hook)));
+    let view = api.read(|state| {
+        connection::repository(state, application)
+            .map(|repository| describe_repository(repository, state, application, hook))
+    });
     Ok(view?)
 }
 
@@ -284,13 +290,13 @@ async fn fetch(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
 }
 
 async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    let (workspace, name) = api.read(|state| state.scope_names(Scope::Application(call.path)));
+    let (workspace, name) = api.read(|state| scope_names(state, Scope::Application(call.path)));
     let (Some(workspace), Some(application)) = (workspace, name) else {
         return Ok(());
     };
 
     // The webhook is removed first, because an application without a release is deleted with its repository.
-    if let Some(repository) = api.read(|state| state.repository(call.path).ok().cloned()) {
+    if let Some(repository) = api.read(|state| connection::repository(state, call.path).ok().cloned()) {
         remove_hook(&api, call.path, &repository).await;
     }
 

@@ -11,6 +11,7 @@ use common::id::Generation;
 use common::routing_table::RoutingTable;
 use common::secret::{MASK, Secret};
 use http::HeaderMap;
+use pacemaker_views::routes::table;
 
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw_route};
@@ -37,7 +38,7 @@ async fn table(
         let mut table = api.read(|state| {
             let has_changed = state.routes_generation() > after;
             let is_wanted_anyway = is_one_shot && state.is_initialized();
-            (has_changed || is_wanted_anyway).then(|| state.routes())
+            (has_changed || is_wanted_anyway).then(|| table::routes(state))
         });
         match &mut table {
             Some(table) if caller.user().is_some() => hide_passwords(table),

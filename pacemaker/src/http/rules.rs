@@ -16,6 +16,8 @@ use node::rule_key::{RuleKey, SignedFor, VisitorSession};
 use node::tls::wall_clock;
 use pacemaker_core::command::{ChangeRule, Command, WeighVersion};
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::routes::rules::{self, rules_view};
+use pacemaker_views::routes::{self, addresses};
 use reqwest::Url;
 use tokio::time::{interval, timeout};
 
@@ -49,7 +51,7 @@ fn key(api: &Api) -> RuleKey {
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RulesView> {
-    Ok(api.read(|state| state.rules_view(call.path))?)
+    Ok(api.read(|state| rules_view(state, call.path))?)
 }
 
 async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RuleChange>) -> ApiResult<RulesView> {
@@ -66,7 +68,7 @@ async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RuleChange>) -
     // The response waits for the routers, because the caller may begin a migration next.
     let is_pending =
         !super::comparison::is_dry_run() && timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application)).await.is_err();
-    let view = api.read(|state| state.rules_view(application))?;
+    let view = api.read(|state| rules_view(state, application))?;
     Ok(RulesView { is_pending, ..view })
 }
 
@@ -75,7 +77,7 @@ async fn wait_for_routers(api: &Api, application: ApplicationId) {
     loop {
         ticker.tick().await;
         if let Ok(reports) = api.leader.node_reports().await
-            && api.read(|state| state.are_routes_applied(application, &reports))
+            && api.read(|state| rules::are_routes_applied(state, application, &reports))
         {
             return;
         }
@@ -96,13 +98,13 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
     let url_and_login = api.read(|state| {
         let url = Url::parse(&request.origin).ok()?.join(TICKET_PATH).ok()?;
         // Any other port could be the TCP service of another application.
-        let routers = state.router_ports(api.routers);
+        let routers = addresses::router_ports(state, api.routers);
         let is_router = matches!(url.scheme(), "http" | "https")
             && url.port().is_none_or(|port| port == routers.http || Some(port) == routers.https);
         if !is_router {
             return None;
         }
-        let login = state.login_at(request.application, url.host_str()?, holder)?;
+        let login = routes::login_at(state, request.application, url.host_str()?, holder)?;
         Some((url, login))
     });
     let (mut url, login) = url_and_login.ok_or_else(|| {

@@ -19,9 +19,11 @@ use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use pacemaker_core::command::{self, AbortJob, Command};
-use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::instances::one_off::ClientPurpose;
+use pacemaker_views::managed_servers::images;
 use serde::de::DeserializeOwned;
 
 use crate::auth::random::random_key;
@@ -201,7 +203,7 @@ fn shell_instance(
         // Without a name, the only database that the application uses is meant.
         let mut candidates = record.services.iter().filter(|service| match name {
             [] => {
-                let kind = state.kind_of(application, service);
+                let kind = service_kinds::kind_of(state, application, service);
                 used.iter().any(|spec| spec.name == service.name)
                     && kind.is_some_and(|kind| database(kind.as_str()).is_some())
             }
@@ -213,7 +215,7 @@ fn shell_instance(
         if is_ambiguous {
             return None;
         }
-        state.shell_instance(application, &service.name).transpose()
+        images::shell_instance(state, application, &service.name).transpose()
     });
     Ok(server_instance.transpose()?)
 }

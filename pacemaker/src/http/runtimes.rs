@@ -12,8 +12,8 @@ use common::node::Node;
 use common::software::Software;
 use common::toolchain::Tool;
 use http::{Method, StatusCode};
-use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordInstallation};
+use pacemaker_core::lookups::suitable_nodes;
 use serde::de::DeserializeOwned;
 
 use crate::http::Api;
@@ -29,13 +29,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
-    Ok(api.read(State::runtimes))
+    Ok(api.read(suitable_nodes::runtimes))
 }
 
 async fn versions(api: Arc<Api>, call: Call<String>) -> ApiResult<ToolVersions> {
     let tool = Tool::find(&call.path)
         .ok_or_else(|| Failure::bad_request("tool_unknown", format!("there is no tool `{:.40}`", call.path)))?;
-    let Some(node) = api.read(|state| state.toolchain_builder().cloned()) else {
+    let Some(node) = api.read(|state| suitable_nodes::toolchain_builder(state).cloned()) else {
         return Ok(ToolVersions { is_finished: true, versions: Vec::new() });
     };
 

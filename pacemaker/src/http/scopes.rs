@@ -2,6 +2,7 @@
 
 use common::id::{ApplicationId, WorkspaceStub};
 use pacemaker_core::State;
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::users::Scope;
 
@@ -10,7 +11,7 @@ use super::error::{ApiResult, Failure};
 /// An application and its workspace.
 pub(super) fn find_application(state: &State, id: ApplicationId) -> ApiResult<(&Application, WorkspaceStub)> {
     let application = state.applications().get(&id);
-    let (workspace, _) = state.scope_names(Scope::Application(id));
+    let (workspace, _) = scope_names(state, Scope::Application(id));
     application.zip(workspace).ok_or_else(|| unknown_scope(None, Some(id)))
 }
 

@@ -23,9 +23,15 @@ use pacemaker_core::command::{
     AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles, OrderBackup, Outcome,
     PlanBackups, RecordTransfer, RenewServices, RestoreData, StartEmpty,
 };
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::data::jobs::job_of_order;
+use pacemaker_core::lookups::backups::needs_final_backup;
+use pacemaker_core::lookups::{copies, data_owners};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::data::moves;
+use pacemaker_views::services::offers;
+use pacemaker_views::toolchains::servers;
 
 use crate::data;
 use crate::http::Api;
@@ -150,7 +156,7 @@ async fn download(
     Path((application, service, number)): Path<(ApplicationId, ServiceName, u64)>,
 ) -> ApiResult<Response> {
     let backup = api.read(|state| {
-        state.backups_of(application, &service)?.kept.iter().find(|backup| backup.number == number).cloned()
+        copies::backups_of(state, application, &service)?.kept.iter().find(|backup| backup.number == number).cloned()
     });
     let backup = backup.ok_or_else(|| {
         let reason = io::Error::new(io::ErrorKind::NotFound, format!("there is no backup {number}"));
@@ -229,7 +235,7 @@ async fn move_to(
     // A server that is not running cannot tell its version, but may be moved to a node where it can run.
     let version = services::version(application, &service, &api.context).await;
     if let Ok(version) = version {
-        api.read(|state| state.check_version(application, &service, call.body.node, &version))?;
+        api.read(|state| moves::check_version(state, application, &service, call.body.node, &version))?;
     }
     super::keep::check_move(&api, application, call.body.node).await?;
 
@@ -246,11 +252,11 @@ pub(super) fn last_files_order(
 ) -> ApiResult<OrderAccepted> {
     let accepted = api.read(|state| {
         let application = state.applications().get(&application)?;
-        let (owner, name) = state.owner_of_files(application, service).ok()?;
+        let (owner, name) = data_owners::owner_of_files(state, application, service).ok()?;
         let order = owner.backups.get(name)?.orders;
         Some(OrderAccepted {
             order,
-            job: state.job_of_order(owner.id, name, Some(order)),
+            job: job_of_order(state, owner.id, name, Some(order)),
             at: Some(Origin { application: owner.id, service: name.clone() }),
         })
     });
@@ -275,7 +281,7 @@ async fn rotate(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResult<ServiceAdded> {
     let ServiceRequest { workspace, application, service, plugin, version, extensions } = call.body;
     api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
-    let plugin = api.read(|state| state.full_plugin_name(plugin));
+    let plugin = api.read(|state| offers::full_plugin_name(state, plugin));
 
     let is_postgres = server(plugin.as_str()).is_some_and(|kind| kind.shared == POSTGRES);
     if version.is_some_and(|major| !is_postgres || !POSTGRES_VERSIONS.contains(&major)) {
@@ -287,7 +293,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
 
     let mut service = ServiceSpec::new(service, plugin);
     service.version = version;
-    let obstacle = api.read(|state| state.version_obstacle(&workspace, &application, &service));
+    let obstacle = api.read(|state| servers::version_obstacle(state, &workspace, &application, &service));
     if let Some(reason) = obstacle {
         return Err(Failure::bad_request("service_invalid", reason));
     }
@@ -338,7 +344,7 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
     let (application, service) = call.path.clone();
     let command = DeleteService { application, service };
     let needs_backup =
-        |state: &State| command.check(state).is_ok() && state.needs_final_backup(application, &command.service);
+        |state: &State| command.check(state).is_ok() && needs_final_backup(state, application, &command.service);
     if api.read(needs_backup) {
         final_backup(&api, &call.caller, call.path.clone()).await?;
     }

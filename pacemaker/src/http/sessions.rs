@@ -21,7 +21,7 @@ use http::{HeaderMap, StatusCode};
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, LogIn, LogOut};
 use pacemaker_core::records::users::{Author, SecondFactor};
-use pacemaker_core::users::Proof;
+use pacemaker_core::users::sessions::Proof;
 
 use super::users::roles;
 use crate::auth::openid::{self, LoginRefusal};

@@ -17,11 +17,17 @@ use common::secret::{Secret, is_secret_name};
 use common::settings::VariableName;
 use common::suggestions::{GENERATION, PLAN, RULES};
 use pacemaker_core::State;
-use pacemaker_core::command::{self, Command, Outcome};
+use pacemaker_core::command::{self, Command, Outcome, RevealVariable, SettingChanges};
+use pacemaker_core::lookups::previews::{self, preview_source};
+use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
-use pacemaker_core::releases::SealedVariables;
+use pacemaker_core::releases::change::settings_of_application;
+use pacemaker_views::deployment::images::define_with_images;
+use pacemaker_views::releases::overrides;
+use pacemaker_views::releases::required::ignores_setting;
+use pacemaker_views::releases::reveal::{self, SealedVariables};
 
 use super::values::{invalid_value, is_valid_value};
 use crate::http::Api;
@@ -45,7 +51,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiRes
         let application = state.applications().get(&call.path)?;
         let settings = match call.query.release {
             Some(release) => &application.versions.get(&release)?.settings,
-            None => application.settings(),
+            None => settings_of_application(application),
         };
 
         let mut views: Vec<_> = settings
@@ -84,14 +90,14 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
     api.catch_up().await;
     let variables = api.read(|state| {
         let application = state.applications().get(&call.path)?;
-        application.variables_with(&name, instance_type.as_ref())
+        reveal::variables_with(application, &name, instance_type.as_ref())
     });
     let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = variables else {
         let text = format!("There is no variable `{name}`; `pm env list` shows the names.");
         return Err(Failure::not_found("variable_not_found", text));
     };
 
-    let command = Command::RevealVariable(command::RevealVariable { application: call.path, name: name.clone() });
+    let command = Command::RevealVariable(RevealVariable { application: call.path, name: name.clone() });
     api.propose(call.key.without_key().attach_to(command)).await?;
 
     let sealer = &api.context.sealer;
@@ -105,7 +111,7 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
 
 /// The variables of the current release that are not settings. The variables of services count as secrets.
 fn inherited_variables(state: &State, application: &Application) -> Vec<SettingView> {
-    let services = state.service_variables(application, application.current_or_newest());
+    let services = overrides::service_variables(state, application, application.current_or_newest());
     let mut views = type_variables(state, application);
     let version = application.current_or_newest();
 
@@ -136,7 +142,7 @@ fn inherited_variables(state: &State, application: &Application) -> Vec<SettingV
 /// The variables that a new preview inherits from its original, which its deployment has no right to read.
 fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
     let is_new = preview.current_or_newest().is_none();
-    let original = if is_new { state.preview_source(preview) } else { None };
+    let original = if is_new { preview_source(state, preview) } else { None };
     let Some(original) = original else { return Vec::new() };
 
     let mut views = inherited_variables(state, original);
@@ -148,7 +154,7 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
 
 /// The variables of each instance type. A deployment merges the workspace's variables into the manifest's.
 fn type_variables(state: &State, application: &Application) -> Vec<SettingView> {
-    let workspace = state.home_workspace(application);
+    let workspace = previews::home_workspace(state, application);
     let source = |name: &str| {
         let is_from_workspace =
             workspace.iter().flat_map(|workspace| workspace.variables.keys()).any(|key| key.as_str() == name);
@@ -185,7 +191,7 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         request.changes.iter().filter(|change| change.value.is_some()).map(|change| change.name.clone()).collect();
     let read_by_build = api.read(|state| read_by_build(state, &request));
 
-    let mut changes: BTreeMap<_, command::SettingChanges> = BTreeMap::new();
+    let mut changes: BTreeMap<_, SettingChanges> = BTreeMap::new();
     for change in request.changes {
         // The next value of a secret is a secret too, until the setting is unset.
         let is_secret = change.is_secret || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
@@ -201,7 +207,9 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         changes.entry(change.instance_type).or_default().insert(change.name, value);
     }
 
-    let settings = || api.read(|state| Some(find(state, &request.workspace, &request.application)?.settings().clone()));
+    let settings = || {
+        api.read(|state| Some(settings_of_application(find(state, &request.workspace, &request.application)?).clone()))
+    };
     let before = settings();
     let command = command::ChangeSettings {
         workspace: request.workspace.clone(),
@@ -212,7 +220,7 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
 
     let overrides = api.read(|state| {
         let application = find(state, &request.workspace, &request.application)?;
-        Some(state.overrides(application, application.current_or_newest(), &set_names))
+        Some(overrides::overrides(state, application, application.current_or_newest(), &set_names))
     });
     let unused =
         api.read(|state| find_unused_names(find(state, &request.workspace, &request.application)?, &set_names));
@@ -233,7 +241,7 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
 /// The names that neither a process nor the name of an image uses.
 fn find_unused_names(application: &Application, set_names: &[VariableName]) -> Option<Vec<VariableName>> {
     let version = application.current_or_newest()?;
-    let mut unused: Vec<_> = set_names.iter().filter(|name| version.ignores_setting(name)).cloned().collect();
+    let mut unused: Vec<_> = set_names.iter().filter(|name| ignores_setting(version, name)).cloned().collect();
     if !unused.is_empty() {
         let used_by_images: Vec<String> =
             image_templates(&version.manifest).into_values().flat_map(|template| names(&template)).collect();
@@ -245,7 +253,7 @@ fn find_unused_names(application: &Application, set_names: &[VariableName]) -> O
 /// Proposes a change of settings. If the settings name another image, the release gets that image too.
 async fn propose(api: &Api, key: IdempotencyKey, command: command::ChangeSettings) -> ApiResult<Outcome> {
     let define = api.read(|state| {
-        state.define_with_images(&command, &|name, Sealed(sealed)| api.context.sealer.open(name, sealed).ok())
+        define_with_images(state, &command, &|name, Sealed(sealed)| api.context.sealer.open(name, sealed).ok())
     })?;
     match define {
         Some(define) => super::definitions::propose(api, key, define).await,
@@ -295,7 +303,7 @@ fn read_by_build(state: &State, request: &ChangeSettings) -> Vec<VariableName> {
 
 /// Finds an application by its workspace and name.
 fn find<'a>(state: &'a State, workspace: &WorkspaceStub, name: &ApplicationName) -> Option<&'a Application> {
-    let Scope::Application(id) = state.deployment_scope(workspace, name)? else {
+    let Scope::Application(id) = deployment_scope(state, workspace, name)? else {
         return None;
     };
     state.applications().get(&id)
@@ -310,7 +318,7 @@ fn known_secrets(
     api.read(|state| {
         find(state, workspace, name)
             .into_iter()
-            .flat_map(|application| application.settings().iter())
+            .flat_map(|application| settings_of_application(application).iter())
             .filter(|setting| matches!(setting.value, Value::Secret(_)))
             .map(|setting| (setting.instance_type.cloned(), setting.name.clone()))
             .collect()

@@ -11,6 +11,7 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::applications::series;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -37,7 +38,7 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
     };
 
     let (visible, mut nodes) = api.read(|state| {
-        let mut visible = state.subjects(by, call.query.application);
+        let mut visible = series::subjects(state, by, call.query.application);
         visible.retain(|subject| can_view(state, subject));
         (visible, state.nodes())
     });

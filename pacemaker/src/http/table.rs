@@ -91,7 +91,7 @@ async fn document() -> Json<&'static Value> {
 
 #[cfg(test)]
 mod tests {
-    use pacemaker_core::protection::Policy;
+    use pacemaker_views::protection::policy::Policy;
 
     #[test]
     fn every_endpoint_says_how_protection_applies() {

@@ -6,7 +6,8 @@ use common::api::usage::{MonthlyUsage, USAGE, UsageQuery};
 use common::rights::UserRole;
 use common::time::Timestamp;
 use node::tls::wall_clock;
-use pacemaker_core::cluster::usage::{Amounts, month_of};
+use pacemaker_core::workspaces::usage::{Amounts, month_of};
+use pacemaker_views::workspaces::usage::{self, usage_in};
 
 use crate::duties::usage::Meter;
 use crate::http::Api;
@@ -36,15 +37,14 @@ async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUs
         .ok_or_else(|| Failure::bad_request("query_invalid", "The month must be written as in 2026-11.".to_owned()))?;
 
     let is_current_month = month == month_of(now);
-    let since = if is_current_month { api.read(|state| state.unrecorded_since(now)) } else { None };
+    let since = if is_current_month { api.read(|state| usage::unrecorded_since(state, now)) } else { None };
     let unrecorded = match since {
         Some(since) => api.meter().usage_between(since.max(start), now, &api.meter().disks().await).await,
         None => Amounts::new(),
     };
 
     let mut applications: Vec<_> = api.read(|state| {
-        state
-            .usage_in(&month, &unrecorded)
+        usage_in(state, &month, &unrecorded)
             .into_iter()
             .filter(|(scope, _)| call.caller.has_role(state, UserRole::Viewer, *scope))
             .map(|(_, row)| row)

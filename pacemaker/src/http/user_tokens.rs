@@ -10,8 +10,10 @@ use common::user::UserName;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RevokeToken};
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::users::{AccessToken, Scope};
-use pacemaker_core::users::{ADMINISTRATOR, TokenList};
+use pacemaker_core::users::rights::{self, ADMINISTRATOR};
+use pacemaker_views::users::tokens::{TokenList, access_token, access_tokens};
 
 use super::users::scope;
 use crate::http::Api;
@@ -26,7 +28,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
     Ok(api.read(|state| {
-        let TokenList { mut tokens, has_first_token } = state.access_tokens();
+        let TokenList { mut tokens, has_first_token } = access_tokens(state);
         tokens.retain(|token| is_visible(state, &call.caller, Some(token)));
 
         let shows_first_token = has_first_token && is_visible(state, &call.caller, None);
@@ -49,7 +51,7 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
 }
 
 fn view(state: &State, token: AccessToken) -> TokenView {
-    let (workspace, application) = state.scope_names(token.scope);
+    let (workspace, application) = scope_names(state, token.scope);
     let is_deleted = token.scope != Scope::Cluster && workspace.is_none();
     TokenView {
         id: token.id,
@@ -79,7 +81,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
 
     let hash = request.hash;
     let stored_token = || {
-        api.read(|state| Some(view(state, state.access_token(hash.as_str())?.clone())))
+        api.read(|state| Some(view(state, access_token(state, hash.as_str())?.clone())))
             .filter(|token| token.name == request.name && token.role == request.role)
     };
     // The client repeats the request because it lost the answer. The expiry date stays the same.
@@ -110,8 +112,8 @@ fn authorize_token_creation(api: &Api, caller: &Caller, role: UserRole, scope: S
     };
     let holder = &user.holder;
     api.read(|state| {
-        let is_administrator = state.allows(&holder.rights, UserRole::Admin, Scope::Cluster);
-        let has_role_by_login = holder.is_login && state.allows(&holder.rights, role, scope);
+        let is_administrator = rights::allows(state, &holder.rights, UserRole::Admin, Scope::Cluster);
+        let has_role_by_login = holder.is_login && rights::allows(state, &holder.rights, role, scope);
         if is_administrator || has_role_by_login {
             return Ok(holder.user.clone());
         }
@@ -135,7 +137,7 @@ async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
     let id = call.path;
     let may_revoke = || {
         api.read(|state| {
-            let tokens = state.access_tokens().tokens;
+            let tokens = access_tokens(state).tokens;
             let token = tokens.iter().find(|token| token.id == id);
             is_visible(state, &call.caller, token)
         })

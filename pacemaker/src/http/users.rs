@@ -13,8 +13,11 @@ use http::StatusCode;
 use node::openid::issuer_url;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RemoveUser, SetProvider};
+use pacemaker_core::lookups::scopes::{scope_names, workspace_scope};
 use pacemaker_core::records::users::{Grant, Provider, Scope, User};
-use pacemaker_core::users::Grantee;
+use pacemaker_core::users::accounts::Grantee;
+use pacemaker_core::users::rights;
+use pacemaker_views::users::tokens::access_tokens;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -39,12 +42,12 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<UserView>> {
 
 fn view(state: &State, name: &UserName, user: &User) -> UserView {
     let sessions = state.users().sessions.values().filter(|session| session.person == *name).count();
-    let tokens = state.access_tokens().tokens;
+    let tokens = access_tokens(state).tokens;
     let owned_tokens = tokens.into_iter().filter(|token| token.owner.as_ref() == Some(name));
 
     UserView {
         name: name.clone(),
-        roles: roles(state, &state.grants_of(user)),
+        roles: roles(state, &rights::grants_of(state, user)),
         groups: user.groups.iter().cloned().collect(),
         logs_in: match (&user.subject, &user.password) {
             (Some(_), _) => LoginKind::Provider,
@@ -64,7 +67,7 @@ fn view(state: &State, name: &UserName, user: &User) -> UserView {
 /// Roles as people read them.
 pub(crate) fn roles(state: &State, grants: &[Grant]) -> Vec<RoleView> {
     let view = |grant: &Grant| {
-        let (workspace, application) = state.scope_names(grant.scope);
+        let (workspace, application) = scope_names(state, grant.scope);
         let is_deleted = grant.scope != Scope::Cluster && workspace.is_none();
         RoleView {
             role: grant.role,
@@ -87,7 +90,7 @@ pub(crate) fn scope(
 ) -> ApiResult<Scope> {
     let scope = match (workspace, application) {
         (None, None) => Some(Scope::Cluster),
-        (Some(stub), None) => state.workspace_scope(stub),
+        (Some(stub), None) => workspace_scope(state, stub),
         (None, Some(id)) => state.applications().contains_key(&id).then_some(Scope::Application(id)),
         (Some(_), Some(_)) => {
             return Err(invalid(

@@ -9,7 +9,12 @@ use common::id::ApplicationId;
 use common::rights::UserRole;
 use futures_util::future::join_all;
 use pacemaker_core::State;
+use pacemaker_core::lookups::scopes::job_scope;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::instances::explain::explain_instance;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::scaling::autoscale;
+use pacemaker_views::{users, why};
 
 use crate::duties::autoscaling::backlog;
 use crate::http::Api;
@@ -38,15 +43,15 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         api.leader.node_reports().await.map_err(|error| Failure::unavailable("no_leader", format!("{error}.")))?;
     let ReasonQuery { application, instance, job } = call.query;
     let explanation = api.read(|state| {
-        let for_application = application.and_then(|id| state.explain_application(id, &reports));
-        let for_instance = instance.and_then(|id| state.explain_instance(id, &reports));
-        let for_job = job.and_then(|id| state.explain_job(id, &reports));
+        let for_application = application.and_then(|id| why::explain_application(state, id, &reports));
+        let for_instance = instance.and_then(|id| explain_instance(state, id, &reports));
+        let for_job = job.and_then(|id| explain_job(state, id, &reports));
         for_application.or(for_instance).or(for_job)
     });
     let mut explanation = explanation.ok_or_else(not_found)?;
 
     if let Some(id) = application {
-        let mut types = api.read(State::scaled_types);
+        let mut types = api.read(autoscale::scaled_types);
         types.retain(|scaled| scaled.application == id);
         let failures = backlog::describe_failures(&types, &api.one_offs.waker()).await;
         explanation.lines.extend(failures);
@@ -96,8 +101,8 @@ fn scope_of(state: &State, query: ReasonQuery) -> ApiResult<Option<Scope>> {
             let exists = state.applications().contains_key(&id);
             Ok(exists.then_some(Scope::Application(id)))
         }
-        (None, Some(id), None) => Ok(state.instance_scope(id)),
-        (None, None, Some(id)) => Ok(state.job_scope(id)),
+        (None, Some(id), None) => Ok(users::instance_scope(state, id)),
+        (None, None, Some(id)) => Ok(job_scope(state, id)),
         _ => Err(Failure::bad_request("query_invalid", "Give exactly one of `application`, `instance` and `job`.")),
     }
 }

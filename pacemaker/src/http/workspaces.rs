@@ -11,6 +11,8 @@ use common::workspace::{Workspace, WorkspaceLimits};
 use pacemaker_core::State;
 use pacemaker_core::command::{self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::users::rights;
+use pacemaker_views::workspaces;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
@@ -67,7 +69,7 @@ async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView>
     let stub = call.path;
     let view = api.read(|state| {
         let workspace = state.workspaces().into_iter().find(|workspace| workspace.stub == stub)?;
-        Some(QuotaView { limits: workspace.limits, used: state.used_in(&stub)? })
+        Some(QuotaView { limits: workspace.limits, used: workspaces::used_in(state, &stub)? })
     });
     let missing = || format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
     view.ok_or_else(|| Failure::not_found("workspace_not_found", missing()))
@@ -101,7 +103,7 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
         return Ok(());
     };
     api.read(|state| {
-        if !state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster) {
+        if !rights::allows(state, &user.holder.rights, UserRole::Admin, Scope::Cluster) {
             return Err(user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)));
         }
         Ok(())

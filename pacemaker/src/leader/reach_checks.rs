@@ -10,6 +10,7 @@ use pacemaker_client::Connections;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_raft::Replica;
+use pacemaker_views::plan_builder::reachability;
 use tokio::task::JoinSet;
 
 /// The time between two questions to a router while an instance is in doubt. The router forgets its result after five
@@ -51,7 +52,7 @@ impl ReachChecker {
         }
 
         let (checks, urls) = replica.read(|state| {
-            let checks = state.router_probes(reports);
+            let checks = reachability::router_probes(state, reports);
             let urls = api_urls(state, checks.keys());
             (checks, urls)
         });

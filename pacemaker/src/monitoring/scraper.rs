@@ -12,9 +12,14 @@ use common::metrics::Names;
 use common::node::NodeState;
 use common::time::Timestamp;
 use pacemaker_core::State;
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::applications::{Version, VersionGoal};
 use pacemaker_core::records::users::Scope;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::crons::views::failing_crons;
+use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::data::standbys::files::explain;
+use pacemaker_views::health::condition;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -46,8 +51,8 @@ pub(crate) fn scraper(
     Arc::new(move |names| {
         let now = replica.now();
         let (crons, backups) = replica.read(|state| {
-            let backups = state.problems_of_backups(now);
-            (state.failing_crons().len(), backups.len())
+            let backups = problems_of_backups(state, now);
+            (failing_crons(state).len(), backups.len())
         });
         let gauges = [(&metrics.crons_failing, crons), (&metrics.backups_failing, backups)];
         for (gauge, count) in gauges {
@@ -154,7 +159,7 @@ fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
 
     let workspaces = state.workspaces();
     for application in state.applications().values() {
-        let mut labels = label(state.condition(application).state);
+        let mut labels = label(condition::condition(state, application).state);
         if names == Names::Shown {
             let workspace = workspaces.iter().find(|workspace| workspace.id == application.workspace);
             labels.extend(workspace.map(|workspace| ("workspace", workspace.stub.to_string())));
@@ -174,8 +179,8 @@ fn standby_ages(state: &State, names: Names, now: Timestamp) -> BTreeMap<Labels,
         ages.insert(Labels::new(), 0_u64);
     }
 
-    for (id, service, age) in state.standby_ages(now) {
-        let (workspace, application) = state.scope_names(Scope::Application(id));
+    for (id, service, age) in explain::standby_ages(state, now) {
+        let (workspace, application) = scope_names(state, Scope::Application(id));
         let mut labels = Labels::new();
         if names == Names::Shown {
             labels.extend(workspace.map(|stub| ("workspace", stub.to_string())));

@@ -20,8 +20,9 @@ use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
-use pacemaker_core::instances::ClientPurpose;
 use pacemaker_raft::Replica;
+use pacemaker_views::instances::one_off::{ClientPurpose, one_off, one_off_client, one_off_next_to};
+use pacemaker_views::routes::addresses;
 use tokio::time::timeout;
 
 use crate::auth::sealing::{OpenError, Sealer};
@@ -97,7 +98,7 @@ impl OneOffs {
         instance_type: Option<&InstanceTypeName>,
         tried: &[NodeId],
     ) -> Result<PreparedInstance, OneOffError> {
-        self.complete(|state, id| state.one_off((application, release), instance_type, id, tried))
+        self.complete(|state, id| one_off(state, (application, release), instance_type, id, tried))
     }
 
     /// Prepares an instance for the client of a service.
@@ -107,7 +108,7 @@ impl OneOffs {
         purpose: ClientPurpose,
         tried: &[NodeId],
     ) -> Result<PreparedInstance, OneOffError> {
-        self.complete(|state, id| state.one_off_client(application, purpose, id, tried))
+        self.complete(|state, id| one_off_client(state, application, purpose, id, tried))
     }
 
     /// Copies a running instance, with the number of a command instead of its own, and returns its node.
@@ -116,7 +117,7 @@ impl OneOffs {
         application: ApplicationId,
         original: InstanceId,
     ) -> Result<PreparedInstance, OneOffError> {
-        self.complete(|state, id| state.one_off_next_to(application, original, id))
+        self.complete(|state, id| one_off_next_to(state, application, original, id))
     }
 
     fn complete(
@@ -127,7 +128,7 @@ impl OneOffs {
         let (node, mut assigned) = self.replica.read(|state| prepare(state, id)).map_err(OneOffError::Refused)?;
 
         self.replica.read(|state| {
-            state.addresses(self.routers).complete_urls(&mut assigned.subject);
+            addresses::addresses(state, self.routers).complete_urls(&mut assigned.subject);
         });
         references::resolve_application(&mut assigned.env, &assigned.secrets, &assigned.subject.urls);
 

@@ -17,8 +17,10 @@ use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::secret::Secret;
 use common::toolchain::ToolSpec;
 use futures_util::{Stream, StreamExt as _, stream};
-use pacemaker_core::instances::ClientPurpose;
-use pacemaker_core::users::Rights;
+use pacemaker_core::users::rights::Rights;
+use pacemaker_views::instances::one_off::ClientPurpose;
+use pacemaker_views::instances::task;
+use pacemaker_views::users::ssh_keys;
 use parking_lot::Mutex;
 use reqwest::Body;
 use tokio::sync::oneshot;
@@ -123,7 +125,7 @@ impl OneOffs {
             let id = Self::number()?;
             let workspace = &task.workspace;
             let name = &task.application;
-            let prepared = self.replica.read(|state| state.task(workspace, name, id, &tried));
+            let prepared = self.replica.read(|state| task::task(state, workspace, name, id, &tried));
             let (node, assigned) = match prepared {
                 Ok(prepared) => prepared,
                 Err(rejection) => return Err(first_error.unwrap_or(OneOffError::Refused(rejection))),
@@ -168,7 +170,7 @@ impl OneOffs {
         SessionRequest { line, terminal }: SessionRequest,
         input: impl Stream<Item = Vec<u8>> + Send + 'static,
     ) -> Result<RunningTask, String> {
-        let workspace = self.replica.read(|state| state.session_workspace(rights));
+        let workspace = self.replica.read(|state| ssh_keys::session_workspace(state, rights));
         // No application has this name, so the sandbox gets nothing from any application. The random name also spreads
         // sessions over the hearts.
         let name = random_key().and_then(|key| ApplicationName::parse(&format!("ssh-{key}")).ok());

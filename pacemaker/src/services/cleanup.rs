@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use host::Backoff;
 use pacemaker_core::command::{Command, RecordCleanup};
-use pacemaker_core::services::{CleanupKind, ServiceCleanup, Source};
+use pacemaker_core::lookups::service_kinds::{self, Source};
+use pacemaker_core::services::cleanup::CleanupKind;
+use pacemaker_views::services::cleanup::{ServiceCleanup, wants_cleanup};
 
 use super::servers::ManagedService;
 use super::term_proposer::TermProposer;
@@ -23,7 +25,7 @@ pub(super) async fn clean_up(
     cleanup: &ServiceCleanup,
     backoff: &mut Backoff,
 ) -> AttemptOutcome {
-    let is_wanted = context.read(|state| state.wants_cleanup(cleanup));
+    let is_wanted = context.read(|state| wants_cleanup(state, cleanup));
     if !is_wanted {
         return AttemptOutcome::Done;
     }
@@ -51,7 +53,7 @@ pub(super) async fn clean_up(
 async fn clean_up_once(context: &ClusterContext, proposer: &TermProposer, cleanup: &ServiceCleanup) -> io::Result<()> {
     let ClusterContext { replica, sealer, .. } = context;
     let service = &cleanup.service;
-    let source = replica.read(|state| state.source_of(cleanup.application, service));
+    let source = replica.read(|state| service_kinds::source_of(state, cleanup.application, service));
     let is_removal = cleanup.task == CleanupKind::Remove;
     if is_removal && matches!(source, Source::Own(_)) {
         let managed = ManagedService { replica, sealer, owner: cleanup.application, service };

@@ -16,9 +16,15 @@ use common::id::{ApplicationId, Generation, JobId, ServiceName};
 use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordServices};
+use pacemaker_core::lookups::credentials::all_credentials;
+use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, ServiceWork, Source};
+use pacemaker_core::services::attached;
+use pacemaker_core::services::cleanup::CleanupKind;
 use pacemaker_raft::Proposer;
+use pacemaker_views::releases::overrides;
+use pacemaker_views::services::cleanup::{self, ServiceCleanup};
+use pacemaker_views::services::{ServiceGoal, ServiceWork, renewal, service_work, waits_for_services};
 use serde_json::{Map, Value};
 
 use super::cleanup::{BACKOFF, clean_up};
@@ -92,17 +98,15 @@ impl Duty for ServiceDuty {
     fn due(&mut self, state: &State) -> Vec<(ServiceTaskKey, ServiceTask)> {
         let handled = std::mem::replace(&mut self.handled, state.applied());
 
-        let renewals = state
-            .outdated_since(handled)
+        let renewals = renewal::outdated_since(state, handled)
             .into_iter()
             .map(|application| (ServiceTaskKey::Renewal(application), ServiceTask::Renewal(application)));
-        let cleanups = state.cleanups(handled).into_iter().map(|cleanup| {
+        let cleanups = cleanup::cleanups(state, handled).into_iter().map(|cleanup| {
             let service = cleanup.service.name.clone();
             let key = ServiceTaskKey::Cleanup(cleanup.application, service, cleanup.task);
             (key, ServiceTask::Cleanup(cleanup, BACKOFF))
         });
-        let jobs = state
-            .service_work(handled)
+        let jobs = service_work(state, handled)
             .into_iter()
             .map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, LoggedProgress::default())));
 
@@ -138,7 +142,7 @@ impl ServiceDuty {
         }
 
         let logged_reason = logged.reason.get_or_insert_default();
-        let has_ended = |state: &State| (!state.waits_for_services(job)).then_some(());
+        let has_ended = |state: &State| (!waits_for_services(state, job)).then_some(());
         let result = tokio::select! {
             biased;
             // An aborted job's work must not undo what a later job has done.
@@ -239,7 +243,7 @@ impl ServiceDuty {
             let current_services = application.current_version().map_or(&[][..], |version| &version.spec.services);
             let newest = application.versions.values().next_back()?;
             let settings = newest.settings.all.keys();
-            let mut overrides = state.overrides(application, Some(newest), settings);
+            let mut overrides = overrides::overrides(state, application, Some(newest), settings);
             overrides.retain(|_, service| current_services.iter().all(|current| current.name != *service));
             Some(describe_overrides(&overrides, work.name.as_str()))
         });
@@ -252,7 +256,7 @@ impl ServiceDuty {
     /// Reports which services get no standby, although their manifest asks for one.
     async fn report_no_standby(&self, work: &ServiceWork) {
         for service in work.services.iter().filter(|service| service.standby) {
-            let source = self.context.read(|state| state.source_of(work.application, service));
+            let source = self.context.read(|state| service_kinds::source_of(state, work.application, service));
             if !matches!(source, Source::Own(_)) && !service.is_directory() {
                 let line = format!(
                     "notice: service `{}` gets no standby, because it is on an administrator's server; \
@@ -273,7 +277,7 @@ impl ServiceDuty {
                 |error: io::Error| io::Error::new(error.kind(), format!("service `{}`: {error}", service.name));
             let managed = ManagedService { replica, sealer, owner: work.application, service };
             // An administrator may have corrected the offer in the meantime.
-            let source = replica.read(|state| state.source_of(work.application, service));
+            let source = replica.read(|state| service_kinds::source_of(state, work.application, service));
             let is_managed = matches!(source, Source::Own(_));
             let offer = match (source, work.goal) {
                 (Source::Own(_), ServiceGoal::Absent) => {
@@ -285,7 +289,7 @@ impl ServiceDuty {
                 (Source::Borrowed(origin), ServiceGoal::Present) => {
                     let not_found = || io::Error::other("the application that it belongs to does not use it now");
                     let issued = replica
-                        .read(|state| state.owner_credentials(&origin).cloned())
+                        .read(|state| attached::owner_credentials(state, &origin).cloned())
                         .ok_or_else(not_found)
                         .map_err(name_service)?;
                     credentials.extend([with_provider(service, borrowed_copy(issued.reveal()))]);
@@ -306,7 +310,7 @@ impl ServiceDuty {
                 password: work.rotations.get(&service.name).copied().unwrap_or_default(),
                 offer,
                 is_managed,
-                issued: replica.read(|state| state.all_credentials(work.application, service)),
+                issued: replica.read(|state| all_credentials(state, work.application, service)),
                 sealer: Arc::clone(sealer),
                 programs: Arc::clone(&self.context.programs),
             };

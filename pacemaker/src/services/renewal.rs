@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewServices};
+use pacemaker_views::services::renewal;
 
 use super::term_proposer::TermProposer;
 use crate::context::ClusterContext;
@@ -20,7 +21,7 @@ pub(super) async fn renew(
     application: ApplicationId,
 ) -> AttemptOutcome {
     let replica = &context.replica;
-    let is_stale = |state: &State| state.is_outdated(application);
+    let is_stale = |state: &State| renewal::is_outdated(state, application);
     if !replica.read(is_stale) {
         return AttemptOutcome::Done;
     }

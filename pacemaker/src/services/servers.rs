@@ -11,9 +11,11 @@ use common::replication::{ServerStatus, SupervisorRequest};
 use common::secret::Secret;
 use node::supervisor::call;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
+use pacemaker_core::data::standbys::postgres;
+use pacemaker_core::lookups::managed_servers::{self, ServerState};
 use pacemaker_core::records::services::Offer;
-use pacemaker_core::services::ServerState;
 use pacemaker_raft::Replica;
+use pacemaker_views::toolchains::servers::tool_for_server;
 
 use super::mongodb;
 use super::term_proposer::TermProposer;
@@ -92,7 +94,7 @@ impl ManagedService<'_> {
     /// True if a standby is about to be added, and the supervisor does not have the server's port yet.
     async fn lacks_gate(&self, kind: &Server) -> bool {
         let is_adding = server(POSTGRES).is_some_and(|postgres| postgres.runtime == kind.runtime)
-            && self.replica.read(|state| state.is_adding_standby(self.owner, &self.service.name));
+            && self.replica.read(|state| postgres::is_adding_standby(state, self.owner, &self.service.name));
         if !is_adding {
             return false;
         }
@@ -104,12 +106,12 @@ impl ManagedService<'_> {
     }
 
     fn server_state(&self) -> ServerState {
-        self.replica.read(|state| state.server_state(self.owner, &self.service.name))
+        self.replica.read(|state| managed_servers::server_state(state, self.owner, &self.service.name))
     }
 
     async fn create(&self, proposer: &TermProposer) -> io::Result<()> {
         let now = self.replica.now();
-        let tool = self.replica.read(|state| state.tool_for_server(self.owner, self.service, now));
+        let tool = self.replica.read(|state| tool_for_server(state, self.owner, self.service, now));
         let command = Command::MakeServer(MakeServer {
             application: self.owner,
             service: self.service.name.clone(),

@@ -11,7 +11,7 @@ use common::manifest::service::{self, ExportedData, FILESYSTEM};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::services::Source;
+use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_raft::thread::spawn_blocking;
 use tokio::io::DuplexStream;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -64,7 +64,7 @@ impl Transfer {
         let (application, service) = context
             .read(|state| {
                 let (application, service) = find(state, application, service)?;
-                match state.source_of(application.id, &service) {
+                match service_kinds::source_of(state, application.id, &service) {
                     Source::Borrowed(origin) => find(state, origin.application, &origin.service),
                     _ => Some((application, service)),
                 }

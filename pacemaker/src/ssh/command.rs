@@ -7,7 +7,7 @@ use common::frames::{FrameKind, frame};
 use common::secret::Secret;
 use common::user::UserName;
 use futures_util::{Stream, stream};
-use pacemaker_core::users::Rights;
+use pacemaker_core::users::rights::Rights;
 use russh::server::Msg;
 use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Error};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use common::launch::quoted;
 use common::secret::Secret;
-use pacemaker_core::users::Rights;
+use pacemaker_core::users::holder;
+use pacemaker_core::users::rights::Rights;
+use pacemaker_core::users::ssh_keys::ssh_key;
+use pacemaker_views::users::ssh_keys;
 use russh::keys::PublicKey;
 use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream};
 use russh::{Channel, ChannelId, ChannelOpenFailure, Error, Pty};
@@ -55,12 +58,12 @@ pub(super) async fn serve(server: Arc<SshServer>, stream: TcpStream, client: Soc
 impl SshServer {
     fn rights_of(&self, token: &Secret) -> Option<Rights> {
         let hash = token_hash(token.reveal());
-        self.context.read(|state| Some(state.holder(&hash)?.rights))
+        self.context.read(|state| Some(holder::holder(state, &hash)?.rights))
     }
 
     fn user_of(&self, key: &PublicKey) -> Option<SshUser> {
         let fingerprint = keys::fingerprint(key);
-        let key = self.context.read(|state| state.ssh_key(&fingerprint).cloned())?;
+        let key = self.context.read(|state| ssh_key(state, &fingerprint).cloned())?;
         let token = keys::token(&self.context.sealer, &fingerprint, key.created);
         Some(SshUser { name: key.person, rights: self.rights_of(&token)?, token })
     }
@@ -127,7 +130,7 @@ impl Handler for SshConnection {
     ) -> Result<(), Error> {
         let command = self.command()?;
         let line = self.server.context.read(|state| {
-            let (workspace, application, service) = state.forwarded_service(host, &command.user.rights)?;
+            let (workspace, application, service) = ssh_keys::forwarded_service(state, host, &command.user.rights)?;
             let [workspace, application, service] =
                 [workspace.as_str(), application.as_str(), service.as_str()].map(quoted);
             Some(format!("service connect --workspace={workspace} -- {application} {service}"))

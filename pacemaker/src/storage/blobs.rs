@@ -32,6 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::crons::views::cron_run;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -125,7 +126,7 @@ impl Blobs {
         let results = [
             self.packages.store.collect(|digest| !is_settled || replica.read(|state| state.has_package(digest))),
             self.job_logs.collect(|job| !is_settled || replica.read(|state| state.job(job).is_some())),
-            self.cron_logs.collect(|run| !is_settled || replica.read(|state| state.cron_run(run).is_some())),
+            self.cron_logs.collect(|run| !is_settled || replica.read(|state| cron_run(state, run).is_some())),
         ];
         for error in results.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "could not search a directory for files to delete");

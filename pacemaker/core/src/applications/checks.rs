@@ -2,44 +2,22 @@
 
 use common::api::definitions::Stopped;
 use common::application::VersionSpec;
-use common::id::ApplicationId;
 use common::secret::Secret;
-use common::version_checks::SpecError;
 
-use super::deploy::is_removable;
-use crate::limits::{CRON_KEY_DIGITS, CRONS_MAX, INSTANCES_MAX, VERSIONS_PER_APPLICATION_MAX};
+use crate::limits::{CRON_KEY_DIGITS, INSTANCES_MAX, VERSIONS_PER_APPLICATION_MAX};
+use crate::lookups::releases::is_removable;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
-impl State {
-    /// Refuses a request that would exceed the number of instances per cell.
-    pub(crate) fn check_instances(&self, added: u32) -> Result<(), Rejection> {
-        let added = usize::try_from(added).unwrap_or(usize::MAX);
-        if self.instances.len().saturating_add(added) > INSTANCES_MAX {
-            return Err(RejectionCode::LimitExceeded
-                .with(format!("the cluster would have more than {INSTANCES_MAX} instances, which is the limit")));
-        }
-        Ok(())
+/// Refuses a request that would exceed the number of instances per cell.
+pub(crate) fn check_instances(state: &State, added: u32) -> Result<(), Rejection> {
+    let added = usize::try_from(added).unwrap_or(usize::MAX);
+    if state.instances.len().saturating_add(added) > INSTANCES_MAX {
+        return Err(RejectionCode::LimitExceeded
+            .with(format!("the cluster would have more than {INSTANCES_MAX} instances, which is the limit")));
     }
-
-    pub(crate) fn find_application(&self, id: ApplicationId) -> Result<&Application, Rejection> {
-        self.applications
-            .get(&id)
-            .ok_or_else(|| RejectionCode::ApplicationNotFound.with(format!("there is no application {id}")))
-    }
-
-    /// Refuses a version that would exceed the number of crons per cell.
-    pub(crate) fn check_crons(&self, existing: Option<&Application>, wanted: usize) -> Result<(), Rejection> {
-        let all_crons = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
-        let current = existing.map_or(0, |application| application.crons.len());
-        let total = all_crons.saturating_sub(current).saturating_add(wanted.max(current));
-        if wanted > 0 && total > CRONS_MAX {
-            return Err(RejectionCode::LimitExceeded
-                .with(format!("the cluster would have more than {CRONS_MAX} crons, which is the limit")));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Refuses a user's request about an application that is busy, or that the platform manages.
@@ -96,17 +74,6 @@ pub(crate) fn check_not_current(application: &Application, version: &Version, ac
 
 pub(crate) fn version_state(application: &Application, version: &Version, problem: &str) -> Rejection {
     RejectionCode::VersionState.with(format!("release {} of `{}` {problem}", version.number, application.name))
-}
-
-impl From<SpecError> for Rejection {
-    fn from(error: SpecError) -> Self {
-        let code = if matches!(error, SpecError::DuplicateType(_)) {
-            RejectionCode::Invalid
-        } else {
-            RejectionCode::LimitExceeded
-        };
-        code.with(error.to_string())
-    }
 }
 
 /// Without a key, requests of crons are not signed. With a malformed key, the error would go unnoticed.

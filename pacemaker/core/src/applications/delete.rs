@@ -17,10 +17,14 @@ use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::checks::check_idle;
+use crate::applications::checks::check_idle;
+use crate::crons::versions;
+use crate::jobs::lifecycle::begin_job;
 use crate::limits::DELETED_APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::{Application, VersionGoal, VersionTarget};
+use crate::lookups::backups::check_final_backups;
+use crate::lookups::{releases, services};
+use crate::records::applications::{Application, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -37,7 +41,7 @@ impl LogCommand for DeleteApplication {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let current_release = state.describe_current(self.application);
+        let current_release = releases::describe_current(state, self.application);
         let text = format!("deleted{current_release}");
         Some(AuditMessage::application(self.application, text))
     }
@@ -45,7 +49,7 @@ impl LogCommand for DeleteApplication {
     /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth a backup.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
-        let has_backups = change.author.is_some() && change.state.check_final_backups(application)?;
+        let has_backups = change.author.is_some() && check_final_backups(change.state, application)?;
         self.begin(change, has_backups.then_some(StepName::BackUp))
     }
 }
@@ -73,7 +77,7 @@ impl DeleteApplication {
     fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
         let application = state.find_application(self.application)?;
         check_idle(application)?;
-        state.check_unborrowed(application, None)?;
+        services::check_unborrowed(state, application, None)?;
         Ok(application)
     }
 
@@ -97,7 +101,7 @@ impl DeleteApplication {
             steps.push(StepName::Services);
         }
 
-        Ok(change.begin_job(JobKind::Delete, target, &steps))
+        Ok(begin_job(change, JobKind::Delete, target, &steps))
     }
 }
 
@@ -110,88 +114,50 @@ fn no_versions(application: &Application) -> Rejection {
     ))
 }
 
-impl Transition<'_> {
-    /// Sets the goal of everything in an application to absent.
-    pub(crate) fn set_goals_to_absent(&mut self, id: ApplicationId) {
-        self.remember_deleted(id);
-        let Some(application) = self.application(id) else {
-            return;
-        };
+/// Drops the record of an application and everything that belongs only to it.
+pub(crate) fn remove_application(change: &mut Transition<'_>, id: ApplicationId) {
+    let Some(application) = change.state.applications.get(&id) else {
+        return;
+    };
 
-        // Services that are being removed are deleted with the other services.
-        let removing = std::mem::take(&mut application.services_being_removed);
-        application.services.extend(removing);
-        application.current = None;
-        application.previous = None;
-        application.exclusive_owner = None;
-        application.handover = false;
-        application.warm = None;
-        application.rules.trial = None;
-
-        let versions: Vec<VersionNumber> = application.versions.keys().copied().collect();
-        for number in versions {
-            self.mark_version_absent(id, number);
-        }
-        self.retire_crons(id, "the application is being deleted");
-        self.end_runs(id);
+    let serves = application.serves.clone();
+    let left_behind: Vec<InstanceId> =
+        application.versions.values().flat_map(|version| version.instances.iter().copied()).collect();
+    for instance in left_behind {
+        change.remove_instance(instance);
     }
 
-    /// Drops the record of an application and everything that belongs only to it.
-    pub(crate) fn remove_application(&mut self, id: ApplicationId) {
-        let Some(application) = self.state.applications.get(&id) else {
-            return;
-        };
-
-        let serves = application.serves.clone();
-        let left_behind: Vec<InstanceId> =
-            application.versions.values().flat_map(|version| version.instances.iter().copied()).collect();
-        for instance in left_behind {
-            self.remove_instance(instance);
-        }
-
-        if let Some(serves) = &serves
-            && let Some(owner) = self.application(serves.application)
-        {
-            owner.servers.remove(&serves.service);
-        }
-
-        self.state.borrowers.remove(&id);
-        self.drop_logs(id);
-        self.remove_crons(id);
-        self.state.claims.retain(|_, owner| *owner != id);
-        self.remove_application_record(id);
+    if let Some(serves) = &serves
+        && let Some(owner) = change.application(serves.application)
+    {
+        owner.servers.remove(&serves.service);
     }
 
-    /// Tells the nodes to delete what they keep of an application: its logs, and the files of its services.
-    fn drop_logs(&mut self, id: ApplicationId) {
-        let index = self.index();
-        let Some(application) = self.state.applications.get(&id) else {
-            return;
-        };
+    change.state.borrowers.remove(&id);
+    drop_logs(change, id);
+    versions::remove_crons(change, id);
+    change.state.claims.retain(|_, owner| *owner != id);
+    change.remove_application_record(id);
+}
 
-        let log_nodes = application.gone.iter().map(|instance| instance.node);
-        let standby = &application.file_standby;
-        let copy_nodes = standby.copies().map(|copy| copy.node).chain(standby.former.keys().copied());
-        let nodes: BTreeSet<NodeId> = log_nodes.chain(application.data_node).chain(copy_nodes).collect();
+/// Tells the nodes to delete what they keep of an application: its logs, and the files of its services.
+fn drop_logs(change: &mut Transition<'_>, id: ApplicationId) {
+    let index = change.index();
+    let Some(application) = change.state.applications.get(&id) else {
+        return;
+    };
 
-        for node in nodes {
-            if let Some(node) = self.node(node) {
-                node.deleted_applications.push(id);
-                let surplus = node.deleted_applications.len().saturating_sub(DELETED_APPLICATIONS_MAX);
-                node.deleted_applications.drain(..surplus);
-                node.assignment_generation = index;
-            }
-        }
-    }
+    let log_nodes = application.gone.iter().map(|instance| instance.node);
+    let standby = &application.file_standby;
+    let copy_nodes = standby.copies().map(|copy| copy.node).chain(standby.former.keys().copied());
+    let nodes: BTreeSet<NodeId> = log_nodes.chain(application.data_node).chain(copy_nodes).collect();
 
-    fn mark_version_absent(&mut self, id: ApplicationId, number: VersionNumber) {
-        use common::api::VersionState::{New, Prepared, Ready, Running};
-        if let Some(version) = self.version(id, number) {
-            version.goal = VersionGoal::Absent;
-            version.state = match version.state {
-                New => New,
-                Prepared | Ready | Running => Prepared,
-            };
+    for node in nodes {
+        if let Some(node) = change.node(node) {
+            node.deleted_applications.push(id);
+            let surplus = node.deleted_applications.len().saturating_sub(DELETED_APPLICATIONS_MAX);
+            node.deleted_applications.drain(..surplus);
+            node.assignment_generation = index;
         }
     }
 }

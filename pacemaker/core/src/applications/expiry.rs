@@ -5,13 +5,14 @@
 //! expires.
 
 use common::application::ServiceSpec;
-use common::id::{ApplicationId, WorkspaceId};
+use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::applications::delete::DeleteApplication;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::backups;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -41,7 +42,7 @@ impl LogCommand for Expire {
         let id = self.application;
         let now = change.now();
         let application = change.state.find_application(id)?;
-        let Some(notice) = change.state.due_notice(application, now) else {
+        let Some(notice) = due_notice(change.state, application, now) else {
             return Ok(Outcome::Done);
         };
 
@@ -56,62 +57,21 @@ impl LogCommand for Expire {
     }
 }
 
-impl State {
-    /// The applications whose deletion must be announced or begun.
-    pub fn due_expiries(&self, now: Timestamp) -> Vec<Expire> {
-        self.applications
-            .values()
-            .filter(|application| self.due_notice(application, now).is_some())
-            .map(|application| Expire { application: application.id })
-            .collect()
+/// The length of an application's notice, if that notice must begin now or is over.
+pub fn due_notice(state: &State, application: &Application, now: Timestamp) -> Option<Span> {
+    if application.protection.is_some() {
+        return None;
     }
 
-    /// The length of an application's notice, if that notice must begin now or is over.
-    fn due_notice(&self, application: &Application, now: Timestamp) -> Option<Span> {
-        if application.protection.is_some() {
-            return None;
-        }
+    let lifetime = state.workspaces.get(&application.workspace)?.policy.expiry?;
+    let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
+    let released_at = application.versions.values().next_back()?.created;
+    let due_at = application.expires.unwrap_or_else(|| released_at.after(lifetime).before(notice));
 
-        let lifetime = self.workspaces.get(&application.workspace)?.policy.expiry?;
-        let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
-        let released_at = application.versions.values().next_back()?.created;
-        let due_at = application.expires.unwrap_or_else(|| released_at.after(lifetime).before(notice));
-
-        let is_saved = |service: &ServiceSpec| !service.has_data() || self.can_back_up(application.id, &service.name);
-        let may_delete = || {
-            application.serves.is_none()
-                && application.busy_with().is_none()
-                && application.services.iter().all(is_saved)
-        };
-        (now >= due_at && may_delete()).then_some(notice)
-    }
-
-    /// The notice for an application that is about to be deleted.
-    pub(crate) fn describe_expiry(&self, application: &Application) -> Option<String> {
-        let time = application.expires?;
-        let argument = self.application_argument(application.id);
-        Some(format!(
-            "it will be deleted at {time}, because its workspace lets applications expire: \
-             `pm restart {argument}` renews it, and `pm app publish {argument} --to WORKSPACE` takes it to another one"
-        ))
-    }
-}
-
-impl Transition<'_> {
-    /// Withdraws the announcements in a workspace, whose policy has changed.
-    pub(crate) fn withdraw_expiries(&mut self, workspace: WorkspaceId) {
-        let announced: Vec<ApplicationId> = self
-            .state
-            .applications
-            .values()
-            .filter(|application| application.workspace == workspace && application.expires.is_some())
-            .map(|application| application.id)
-            .collect();
-
-        for id in announced {
-            if let Some(application) = self.application(id) {
-                application.expires = None;
-            }
-        }
-    }
+    let is_saved =
+        |service: &ServiceSpec| !service.has_data() || backups::can_back_up(state, application.id, &service.name);
+    let may_delete = || {
+        application.serves.is_none() && application.busy_with().is_none() && application.services.iter().all(is_saved)
+    };
+    (now >= due_at && may_delete()).then_some(notice)
 }

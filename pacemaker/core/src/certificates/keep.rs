@@ -4,7 +4,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::due::is_within_week;
+use crate::certificates::hostnames::{self, is_within_week};
 use crate::limits::CERTIFICATES_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::certificates::{CertificateFailure, KnownCertificate, Origin};
@@ -81,7 +81,7 @@ impl LogCommand for KeepCertificate {
             return Err(RejectionCode::Invalid.with(reason));
         }
 
-        let names_signed_first = change.state.names_signed_first(new);
+        let names_signed_first = hostnames::names_signed_first(change.state, new);
         let certificates = &mut change.state.certificates;
         // An administrator's certificate stays until an administrator replaces it.
         let is_replaceable =
@@ -165,7 +165,7 @@ impl LogCommand for RecordCertificateFailure {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let is_wanted = change.state.is_certified(&self.name) || self.is_of_authority(change);
+        let is_wanted = hostnames::is_certified(change.state, &self.name) || self.is_of_authority(change);
         let failures = &mut change.state.certificates.failures;
         if !is_wanted || failures.len() >= CERTIFICATES_MAX {
             failures.remove(&self.name);

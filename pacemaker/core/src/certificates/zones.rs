@@ -55,11 +55,3 @@ impl LogCommand for SetDnsZone {
         Ok(Outcome::Done)
     }
 }
-
-impl State {
-    /// The innermost zone that contains a hostname or wildcard, with its name.
-    pub fn dns_zone_of(&self, hostname: &str) -> Option<(&String, &DnsZone)> {
-        std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1))
-            .find_map(|name| self.certificates.zones.get_key_value(name))
-    }
-}

@@ -9,11 +9,14 @@ use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::nodes::{JoinTokenRecord, cannot_isolate, check_description};
+use crate::lookups::suitable_nodes::cannot_isolate;
+use crate::nodes::describe::{self, check_description};
+use crate::nodes::join::{JoinTokenRecord, first_join_tokens};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
+use crate::workspaces::lifecycle::insert_workspace;
 
 /// Creates the cluster. It is always the first command, and a second one is refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,7 +66,7 @@ impl LogCommand for InitializeCluster {
 
         let stub =
             WorkspaceStub::parse(DEFAULT_WORKSPACE).map_err(|error| RejectionCode::Invalid.with(error.to_string()))?;
-        let join_tokens = change.first_join_tokens(&self.join_tokens)?;
+        let join_tokens = first_join_tokens(change, &self.join_tokens)?;
         if let Some(founder) = &self.founder {
             check_description(founder)?;
         }
@@ -84,9 +87,9 @@ impl LogCommand for InitializeCluster {
         let can_isolate = !self.founder.as_ref().is_some_and(cannot_isolate);
         change.state.network.isolation.is_on = (self.isolates && can_isolate).then_some(true);
 
-        change.insert_workspace(DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
+        insert_workspace(change, DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
         match &self.founder {
-            Some(founder) => change.insert_node(founder, None),
+            Some(founder) => describe::insert_node(change, founder, None),
             None => Ok(Outcome::Done),
         }
     }

@@ -4,6 +4,7 @@ use common::id::ApplicationId;
 use common::protocol::{Feature, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::buckets;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -32,7 +33,7 @@ impl LogCommand for AdoptProtocol {
         }
 
         change.state.protocol = self.protocol;
-        change.state.record_objects_of_backups();
+        buckets::record_objects_of_backups(change.state);
         if change.state.supports(Feature::Isolation) {
             // A new mesh makes the nodes report their addresses again, which could not be stored before.
             change.renew_firewalls();

@@ -5,9 +5,11 @@ use common::id::{ApplicationId, InstanceTypeName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::calls::cron_spec;
+use crate::crons::specs::cron_spec;
+use crate::crons::versions;
 use crate::limits::ADDED_CRONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::releases;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -51,13 +53,13 @@ impl LogCommand for AddCron {
                 .with(format!("at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest")));
         }
         let count = application.crons.len().saturating_add(1);
-        change.state.check_crons(Some(application), count)?;
+        releases::check_crons(change.state, Some(application), count)?;
 
         if let Some(application) = change.application(self.application) {
             let spec = (*self.spec).clone();
             application.added_crons.insert(key.clone(), spec);
         }
-        change.redefine_cron(self.application, &key);
+        redefine_cron(change, self.application, &key);
         if let Some(record) = change.cron(self.application, &key) {
             record.suspended = false;
         }
@@ -116,8 +118,8 @@ impl LogCommand for RemoveCron {
         if let Some(application) = change.application(self.application) {
             application.added_crons.remove(&key);
         }
-        change.retire_cron(self.application, &key, "the cron was removed");
-        change.redefine_cron(self.application, &key);
+        versions::retire_cron(change, self.application, &key, "the cron was removed");
+        redefine_cron(change, self.application, &key);
         Ok(Outcome::Done)
     }
 }
@@ -152,14 +154,12 @@ fn require_current_version(application: &Application) -> Result<&Version, Reject
     })
 }
 
-impl Transition<'_> {
-    /// Starts a cron afresh after its definition has changed, because an earlier cron may have left a record.
-    pub(crate) fn redefine_cron(&mut self, id: ApplicationId, key: &CronKey) {
-        let now = self.now();
-        self.adopt_crons(id);
-        if let Some(record) = self.cron(id, key) {
-            record.failures = 0;
-            record.begin(now);
-        }
+/// Starts a cron afresh after its definition has changed, because an earlier cron may have left a record.
+pub(crate) fn redefine_cron(change: &mut Transition<'_>, id: ApplicationId, key: &CronKey) {
+    let now = change.now();
+    versions::adopt_crons(change, id);
+    if let Some(record) = change.cron(id, key) {
+        record.failures = 0;
+        record.begin(now);
     }
 }

@@ -6,6 +6,7 @@ use common::protocol::Feature;
 use common::text::join_or;
 use serde::{Deserialize, Serialize};
 
+use crate::crons::runs::{end_without_attempt, insert_run, new_run, replace_runs};
 use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -67,15 +68,15 @@ impl LogCommand for StartCronRun {
         }
 
         if policy.overlap == Overlap::Replace {
-            change.replace_runs(*id, cron, now);
+            replace_runs(change, *id, cron, now);
         }
-        let mut run = change.new_run(*id, cron, version, now);
+        let mut run = new_run(change, *id, cron, version, now);
         run.is_manual = true;
         run.retries = policy.retries;
         run.timeout = policy.timeout;
 
         let run_id = run.id;
-        change.insert_run(run);
+        insert_run(change, run);
         Ok(Outcome::CronRun(run_id))
     }
 }
@@ -112,7 +113,7 @@ impl LogCommand for SuspendCron {
                 && !run.is_manual
                 && matches!(run.phase, RunPhase::Backoff { .. })
             {
-                change.end_without_attempt(id, "the cron was suspended");
+                end_without_attempt(change, id, "the cron was suspended");
             }
         }
 

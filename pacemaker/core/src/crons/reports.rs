@@ -4,10 +4,11 @@ use common::id::{ApplicationId, NodeId, RunId};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::runs::AttemptEnd;
+use crate::crons::runs::{AttemptEnd, end_attempt};
 use crate::limits::CRON_REPORTS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::crons::{CronReport, CronResult, RunPhase};
+use crate::records::crons::decision::{CronReport, CronResult};
+use crate::records::crons::{CronRun, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -39,7 +40,8 @@ impl LogCommand for ReportCronRuns {
         let mut stale = Vec::new();
         for report in &self.reports {
             if accepts_report(change.state, self.runner, report) {
-                change.end_attempt(
+                end_attempt(
+                    change,
                     report.run,
                     &AttemptEnd {
                         result: report.result,
@@ -108,11 +110,17 @@ impl LogCommand for AbandonCronRuns {
         );
 
         let runs: Vec<(RunId, ApplicationId)> =
-            change.state.cron_runs_of(self.runner).map(|run| (run.id, run.application)).collect();
+            cron_runs_of(change.state, self.runner).map(|run| (run.id, run.application)).collect();
         for (run, application) in runs {
-            change.end_attempt(run, &AttemptEnd::without_answer(CronResult::Lost, now, &message));
+            end_attempt(change, run, &AttemptEnd::without_answer(CronResult::Lost, now, &message));
             change.touch_crons(application);
         }
         Ok(Outcome::Done)
     }
+}
+
+/// The runs whose latest attempt was granted to a pacemaker. Once that pacemaker is deposed, it reports the runs
+/// that it does not know as lost.
+pub fn cron_runs_of(state: &State, runner: NodeId) -> impl Iterator<Item = &CronRun> {
+    state.cron_index.runners.get(&runner).into_iter().flatten().filter_map(|run| state.cron_runs.get(run))
 }

@@ -6,14 +6,17 @@
 //! `plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
 //! stored like backups, and are deleted like them once they belong to no chain.
 
-pub(crate) mod plans;
-pub(crate) mod recovery;
+pub mod plans;
+pub mod recovery;
 
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::nightly::plan_or_nightly;
+use crate::data::backups::plans::backups_mut;
+use crate::data::backups::{self, buckets};
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::{Archive, Chain, LogHead};
@@ -84,31 +87,31 @@ impl LogCommand for RecordArchive {
             ArchiveEvent::Log { file, .. } => Some(file),
             ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) => None,
             ArchiveEvent::Indexed(location) => {
-                change.state.record_object(location);
+                buckets::record_object(change.state, location);
                 None
             }
             ArchiveEvent::Found(chains) => {
                 // Check all files before recording any, because a refused command must leave no trace.
                 let files = chains.iter().flat_map(|chain| &chain.files);
                 for file in files.clone() {
-                    change.state.check_stored(&file.content, &file.place)?;
+                    backups::check_stored(change.state, &file.content, &file.place)?;
                 }
                 for file in files {
-                    change.record_file(Some(file))?;
+                    record_file(change, Some(file))?;
                 }
                 None
             }
         };
-        change.record_file(file)?;
+        record_file(change, file)?;
 
-        if !change.state.is_managed_postgres(self.application, &self.service) {
+        if !plans::is_managed_postgres(change.state, self.application, &self.service) {
             return Ok(Outcome::Done);
         }
 
         let now = change.now();
-        if let Some(backups) = change.backups(self.application, &self.service) {
-            backups.archive.record(&self.event, now);
-            let expired = backups.expired_chains(now);
+        if let Some(backups) = backups_mut(change, self.application, &self.service) {
+            record_event(&mut backups.archive, &self.event, now);
+            let expired = expired_chains(backups, now);
             backups.archive.chains.drain(..expired);
             if backups.archive.chains.is_empty() {
                 backups.archive.tested = None;
@@ -119,91 +122,85 @@ impl LogCommand for RecordArchive {
     }
 }
 
-impl Transition<'_> {
-    /// Checks that a new file is still stored. If it is in a bucket, it is recorded, so that it is deleted even if it
-    /// came too late to be used.
-    pub(super) fn record_file(&mut self, file: Option<&Backup>) -> Result<(), Rejection> {
-        if let Some(file) = file {
-            self.state.check_stored(&file.content, &file.place)?;
-            self.state.record_object(&file.place);
-        }
-        Ok(())
+/// Checks that a new file is still stored. If it is in a bucket, it is recorded, so that it is deleted even if it
+/// came too late to be used.
+fn record_file(change: &mut Transition<'_>, file: Option<&Backup>) -> Result<(), Rejection> {
+    if let Some(file) = file {
+        backups::check_stored(change.state, &file.content, &file.place)?;
+        buckets::record_object(change.state, &file.place);
     }
+    Ok(())
 }
 
-impl Archive {
-    /// True if these chains reach a later time than the archive's own chains.
-    pub fn is_behind(&self, chains: &[Chain]) -> bool {
-        self.chains.last().map(Chain::until) < chains.last().map(Chain::until)
-    }
+/// True if these chains reach a later time than the archive's own chains.
+pub fn is_behind(archive: &Archive, chains: &[Chain]) -> bool {
+    archive.chains.last().map(Chain::until) < chains.last().map(Chain::until)
+}
 
-    /// Applies an event. Ignores files that do not continue the head, because another task was faster.
-    fn record(&mut self, event: &ArchiveEvent, now: Timestamp) {
-        match event {
-            ArchiveEvent::Base { chain, head } => {
-                self.chains.push(chain.clone());
-                self.head = Some(head.clone());
-            }
-            ArchiveEvent::Log { after, file, merges, head } => {
-                let continues_head = self.head.as_ref() == Some(after);
-                if continues_head && let Some(chain) = self.chains.last_mut() {
-                    chain.unmerged = chain.unmerged.saturating_add(1);
-                    if *merges {
-                        let merged = std::mem::take(&mut chain.unmerged).saturating_sub(1);
-                        chain.files.truncate(chain.files.len().saturating_sub(merged));
-                    }
-                    chain.files.push(file.clone());
-                    self.head = Some(head.clone());
+/// Applies an event. Ignores files that do not continue the head, because another task was faster.
+fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
+    match event {
+        ArchiveEvent::Base { chain, head } => {
+            archive.chains.push(chain.clone());
+            archive.head = Some(head.clone());
+        }
+        ArchiveEvent::Log { after, file, merges, head } => {
+            let continues_head = archive.head.as_ref() == Some(after);
+            if continues_head && let Some(chain) = archive.chains.last_mut() {
+                chain.unmerged = chain.unmerged.saturating_add(1);
+                if *merges {
+                    let merged = std::mem::take(&mut chain.unmerged).saturating_sub(1);
+                    chain.files.truncate(chain.files.len().saturating_sub(merged));
                 }
+                chain.files.push(file.clone());
+                archive.head = Some(head.clone());
             }
-            ArchiveEvent::Gap => {
-                self.head = None;
-                self.gap = Some(now);
-            }
-            ArchiveEvent::Ended => self.head = None,
-            ArchiveEvent::Indexed(location) => self.index = Some(location.clone()),
-            ArchiveEvent::Found(chains) if self.is_behind(chains) => {
-                self.chains = chains.clone();
-                self.head = None;
-            }
-            ArchiveEvent::Found(_) => {}
-            ArchiveEvent::Status(failure) => {
-                self.failure = failure.as_deref().map(truncate_message);
-            }
+        }
+        ArchiveEvent::Gap => {
+            archive.head = None;
+            archive.gap = Some(now);
+        }
+        ArchiveEvent::Ended => archive.head = None,
+        ArchiveEvent::Indexed(location) => archive.index = Some(location.clone()),
+        ArchiveEvent::Found(chains) if is_behind(archive, chains) => {
+            archive.chains = chains.clone();
+            archive.head = None;
+        }
+        ArchiveEvent::Found(_) => {}
+        ArchiveEvent::Status(failure) => {
+            archive.failure = failure.as_deref().map(truncate_message);
         }
     }
 }
 
-impl Backups {
-    /// Counts the oldest chains that are too old, or exceed the limits. The newest chain only expires if backups are
-    /// turned off, and no chain expires during a recovery.
-    pub fn expired_chains(&self, now: Timestamp) -> usize {
-        let chains = &self.archive.chains;
-        if self.archive.pending_recovery().is_some() {
-            return 0;
-        }
-
-        let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
-        let is_expired = |first: &usize| match chains.get(*first..) {
-            Some(rest @ [_, next, ..]) => {
-                let is_surplus = !self.is_protected && exceeds_limits(rest);
-                // A chain without changes ends early, but its data was current until the next chain began.
-                is_old(next.since()) || is_surplus
-            }
-            Some([last]) => self.schedule().is_none() && is_old(last.until()),
-            Some([]) | None => false,
-        };
-
-        (0..chains.len()).take_while(is_expired).count()
+/// Counts the oldest chains that are too old, or exceed the limits. The newest chain only expires if backups are
+/// turned off, and no chain expires during a recovery.
+pub fn expired_chains(backups: &Backups, now: Timestamp) -> usize {
+    let chains = &backups.archive.chains;
+    if backups.archive.pending_recovery().is_some() {
+        return 0;
     }
+
+    let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
+    let is_expired = |first: &usize| match chains.get(*first..) {
+        Some(rest @ [_, next, ..]) => {
+            let is_surplus = !backups.is_protected && exceeds_limits(rest);
+            // A chain without changes ends early, but its data was current until the next chain began.
+            is_old(next.since()) || is_surplus
+        }
+        Some([last]) => plan_or_nightly(backups).is_none() && is_old(last.until()),
+        Some([]) | None => false,
+    };
+
+    (0..chains.len()).take_while(is_expired).count()
 }
 
 /// True if these chains are more than one service may have.
-pub(super) fn exceeds_limits(chains: &[Chain]) -> bool {
+pub fn exceeds_limits(chains: &[Chain]) -> bool {
     let files = chains.iter().flat_map(|chain| &chain.files);
     files.clone().count() > ARCHIVE_FILES_MAX || bytes_on_pacemakers(files) > ARCHIVE_MAX_BYTES
 }
 
-pub(super) fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
+pub fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
     files.filter(|file| file.place == BackupLocation::Pacemakers).map(|file| file.content.size).sum()
 }

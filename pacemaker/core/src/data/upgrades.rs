@@ -10,8 +10,8 @@
 //! version in which it then responds says whether the upgrade succeeded.
 
 mod fetch;
-pub(crate) mod old_data;
-mod rolling;
+pub mod old_data;
+pub mod rolling;
 
 use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
@@ -20,18 +20,22 @@ use common::manifest::service::server;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::backups::{BackupTask, OrderBackup};
-use crate::applications::check_busy;
+use crate::applications::checks::check_busy;
+use crate::data::backups::plans::backups_mut;
+use crate::data::backups::{BackupTask, OrderBackup};
+use crate::data::server_pairs;
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::service_kinds::{self, check_service};
+use crate::lookups::{copies, losses};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
-use crate::services::check_service;
 use crate::state::State;
 use crate::text::truncate_message;
+use crate::toolchains::servers;
 use crate::transition::Transition;
 
 /// Upgrades the managed server of a service, or goes back to the data that the last upgrade replaced.
@@ -89,9 +93,9 @@ impl LogCommand for UpgradeServer {
         let now = change.now();
         let requested_by = change.author.clone();
         let service = &self.service;
-        let server = change.state.find_upgradable_server(self.application, service, Some(self))?;
+        let server = find_upgradable_server(change.state, self.application, service, Some(self))?;
 
-        let undoes = match server.last_upgrade() {
+        let undoes = match old_data::last_upgrade(server) {
             Some((number, last)) if self.undo && now < last.expires => Some(number),
             _ => None,
         };
@@ -105,7 +109,7 @@ impl LogCommand for UpgradeServer {
         };
 
         let is_rolling = server.wanted_standby().is_some();
-        let fetches = if self.undo { None } else { server.upgrade_target(self.to) };
+        let fetches = if self.undo { None } else { servers::upgrade_target(server, self.to) };
         let last_order = server.backups.values().map(|backups| backups.orders).max();
         let mut upgrade = Upgrade {
             // A cluster that was recovered from an older copy must not reuse the number of old data.
@@ -124,13 +128,13 @@ impl LogCommand for UpgradeServer {
         let id = server.id;
         let serves = ServiceReference { application: self.application, service: service.clone() };
         if is_rolling {
-            change.back_up_first(&serves, &mut upgrade).map_err(|reason| RejectionCode::Busy.with(reason))?;
+            back_up_first(change, &serves, &mut upgrade).map_err(|reason| RejectionCode::Busy.with(reason))?;
         } else if let Some(major) = fetches {
-            change.prepare_fetch(&serves, major, &mut upgrade)?;
+            fetch::prepare_fetch(change, &serves, major, &mut upgrade)?;
         }
 
         if let Some(server) = change.application(id)
-            && let Some(backups) = server.directory_backups()
+            && let Some(backups) = directory_backups(server)
         {
             backups.orders = upgrade.order;
             server.upgrade = Some(Box::new(upgrade));
@@ -147,9 +151,7 @@ impl LogCommand for RecordUpgrade {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let current = change
-            .state
-            .upgrade_of(self.server)
+        let current = upgrade_of(change.state, self.server)
             .filter(|(_, upgrade)| upgrade.order == self.order && upgrade.step == self.step);
         let Some((serves, upgrade)) = current else {
             return Err(stale("this step of the upgrade has ended"));
@@ -168,39 +170,39 @@ impl LogCommand for RecordUpgrade {
                 None
             }
             (UpgradeStep::Start, outcome) => {
-                change.finish_upgrade(self.server, &upgrade, outcome);
+                finish_upgrade(change, self.server, &upgrade, outcome);
                 return Ok(Outcome::Done);
             }
             (_, UpgradeOutcome::Failed(reason)) => Some(reason.clone()),
-            _ if change.state.has_order(&serves) => {
+            _ if has_order(change.state, &serves) => {
                 let reason = "another operation on the data is in progress";
                 return Err(RejectionCode::Busy.with(reason));
             }
             (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() || upgrade.is_rolling => {
-                let failure = change.state.failure_of_backup(&serves, upgrade.last_backup);
-                failure.or_else(|| change.fetch(&serves, &mut upgrade).err().map(|refusal| refusal.message))
+                let failure = failure_of_backup(change.state, &serves, upgrade.last_backup);
+                failure.or_else(|| fetch::fetch(change, &serves, &mut upgrade).err().map(|refusal| refusal.message))
             }
             (UpgradeStep::Fetch, _) => {
-                upgrade.step = change.state.find_application(self.server)?.step_after_fetch();
+                upgrade.step = rolling::step_after_fetch(change.state.find_application(self.server)?);
                 None
             }
             (_, UpgradeOutcome::Possible(versions)) if upgrade.fetches.is_some() => {
                 upgrade.versions = *versions;
-                upgrade.step = change.after_check(self.server, *versions);
+                upgrade.step = fetch::after_check(change, self.server, *versions);
                 None
             }
             (_, UpgradeOutcome::Possible(versions)) => {
                 upgrade.versions = *versions;
-                change.back_up_first(&serves, &mut upgrade).err()
+                back_up_first(change, &serves, &mut upgrade).err()
             }
             _ => {
                 upgrade.step = UpgradeStep::Switch;
-                change.state.failure_of_backup(&serves, upgrade.last_backup)
+                failure_of_backup(change.state, &serves, upgrade.last_backup)
             }
         };
 
         if failure.is_some() {
-            change.end_upgrade(self.server, self.order, failure);
+            end_upgrade(change, self.server, self.order, failure);
         } else if let Some(server) = change.application(self.server) {
             server.is_held = upgrade.step == UpgradeStep::Switch;
             server.upgrade = Some(Box::new(upgrade));
@@ -209,201 +211,192 @@ impl LogCommand for RecordUpgrade {
     }
 }
 
-impl Transition<'_> {
-    /// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
-    /// does not run.
-    fn back_up_first(&mut self, serves: &ServiceReference, upgrade: &mut Upgrade) -> Result<(), String> {
-        if upgrade.undoes.is_some() {
-            upgrade.step = UpgradeStep::Switch;
-            return Ok(());
-        }
-
-        let order = OrderBackup::new(serves.application, serves.service.clone(), BackupTask::Make);
-        order.apply(self).map_err(|refusal| refusal.message)?;
-        if let Some(backups) = self.backups(serves.application, &serves.service) {
-            upgrade.last_backup = backups.last;
-            if let Some(wanted) = &mut backups.wanted {
-                wanted.requested_by.clone_from(&upgrade.requested_by);
-            }
-        }
-
-        upgrade.step = UpgradeStep::BackUp;
-        Ok(())
+/// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
+/// does not run.
+fn back_up_first(change: &mut Transition<'_>, serves: &ServiceReference, upgrade: &mut Upgrade) -> Result<(), String> {
+    if upgrade.undoes.is_some() {
+        upgrade.step = UpgradeStep::Switch;
+        return Ok(());
     }
 
-    /// Ends an upgrade, and records the data that it left next to the live data. If the server does not respond, that
-    /// may be the old data, so it is kept.
-    fn finish_upgrade(&mut self, id: ApplicationId, upgrade: &Upgrade, outcome: &UpgradeOutcome) {
-        let MajorVersions { from, to } = upgrade.versions;
-        let expires = self.now().after(REPLACED_DATA_KEPT);
-        let switch_failure = upgrade.failure.as_deref();
-
-        if from == to {
-            let failure = match outcome {
-                UpgradeOutcome::Failed(reason) => Some(reason.clone()),
-                UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => None,
-            };
-            self.end_upgrade(id, upgrade.order, failure);
-            return;
+    let order = OrderBackup::new(serves.application, serves.service.clone(), BackupTask::Make);
+    order.apply(change).map_err(|refusal| refusal.message)?;
+    if let Some(backups) = backups_mut(change, serves.application, &serves.service) {
+        upgrade.last_backup = backups.last;
+        if let Some(wanted) = &mut backups.wanted {
+            wanted.requested_by.clone_from(&upgrade.requested_by);
         }
+    }
 
-        let (is_swapped, failure) = match outcome {
-            UpgradeOutcome::Serving(version) if *version != to => {
-                let reason = switch_failure.unwrap_or("the data was not replaced");
-                let reason = format!("PostgreSQL {version} runs again with its data, because {reason}");
-                (false, Some(reason))
-            }
-            UpgradeOutcome::Failed(reason) => {
-                let first_failure = switch_failure.map(|switch_failure| format!("{switch_failure}; then "));
-                (true, Some(first_failure.unwrap_or_default() + reason))
-            }
-            UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => (true, None),
+    upgrade.step = UpgradeStep::BackUp;
+    Ok(())
+}
+
+/// Ends an upgrade, and records the data that it left next to the live data. If the server does not respond, that
+/// may be the old data, so it is kept.
+fn finish_upgrade(change: &mut Transition<'_>, id: ApplicationId, upgrade: &Upgrade, outcome: &UpgradeOutcome) {
+    let MajorVersions { from, to } = upgrade.versions;
+    let expires = change.now().after(REPLACED_DATA_KEPT);
+    let switch_failure = upgrade.failure.as_deref();
+
+    if from == to {
+        let failure = match outcome {
+            UpgradeOutcome::Failed(reason) => Some(reason.clone()),
+            UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => None,
         };
-
-        if is_swapped && let Some(server) = self.application(id) {
-            let has_toolchains = server.current_version().is_some_and(|version| !version.spec.tools().is_empty());
-            server.server_major = has_toolchains.then_some(to);
-            self.record_replaced_data(id);
-        }
-
-        if let Some(server) = self.application(id)
-            && (is_swapped || upgrade.undoes.is_none())
-        {
-            let number = upgrade.undoes.unwrap_or(upgrade.order);
-            let kept = is_swapped.then_some(UpgradeView { from, to, expires });
-            server.old_data.retain(|old| old.number != number);
-            server.old_data.push(OldServerData { number, kept });
-        }
-
-        self.end_upgrade(id, upgrade.order, failure);
+        end_upgrade(change, id, upgrade.order, failure);
+        return;
     }
 
-    /// Ends the archive of a server's old data immediately, so that no new point to return to relies on it.
-    fn record_replaced_data(&mut self, server: ApplicationId) {
-        let now = self.now();
-        if let Some(serves) = self.state.served_by(server).cloned()
-            && self.state.supports(Feature::Protection)
-            && let Some(backups) = self.backups(serves.application, &serves.service)
-        {
-            backups.replaced_at = Some(now);
-            backups.archive.head = None;
+    let (is_swapped, failure) = match outcome {
+        UpgradeOutcome::Serving(version) if *version != to => {
+            let reason = switch_failure.unwrap_or("the data was not replaced");
+            let reason = format!("PostgreSQL {version} runs again with its data, because {reason}");
+            (false, Some(reason))
         }
+        UpgradeOutcome::Failed(reason) => {
+            let first_failure = switch_failure.map(|switch_failure| format!("{switch_failure}; then "));
+            (true, Some(first_failure.unwrap_or_default() + reason))
+        }
+        UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => (true, None),
+    };
+
+    if is_swapped && let Some(server) = change.application(id) {
+        let has_toolchains = server.current_version().is_some_and(|version| !version.spec.tools().is_empty());
+        server.server_major = has_toolchains.then_some(to);
+        record_replaced_data(change, id);
     }
 
-    pub(super) fn end_upgrade(&mut self, id: ApplicationId, order: u64, failure: Option<String>) {
-        self.settle_rolling_update(id);
-        let at = self.now();
-        let Some(server) = self.application(id) else {
-            return;
-        };
+    if let Some(server) = change.application(id)
+        && (is_swapped || upgrade.undoes.is_none())
+    {
+        let number = upgrade.undoes.unwrap_or(upgrade.order);
+        let kept = is_swapped.then_some(UpgradeView { from, to, expires });
+        server.old_data.retain(|old| old.number != number);
+        server.old_data.push(OldServerData { number, kept });
+    }
 
-        server.upgrade = None;
-        if let Some(backups) = server.directory_backups() {
-            backups.ended = Some(EndedOrder {
-                order,
-                at,
-                failure: failure.map(|reason| truncate_message(&reason)),
-                // Older clients know no value for upgrades.
-                task: None,
-                restored: None,
-            });
-        }
+    end_upgrade(change, id, upgrade.order, failure);
+}
+
+/// Ends the archive of a server's old data immediately, so that no new point to return to relies on it.
+fn record_replaced_data(change: &mut Transition<'_>, server: ApplicationId) {
+    let now = change.now();
+    if let Some(serves) = change.state.served_by(server).cloned()
+        && change.state.supports(Feature::Protection)
+        && let Some(backups) = backups_mut(change, serves.application, &serves.service)
+    {
+        backups.replaced_at = Some(now);
+        backups.archive.head = None;
     }
 }
 
-impl Application {
-    /// The record in which clients find the outcome of a move or an upgrade of a server.
-    pub(super) fn directory_backups(&mut self) -> Option<&mut Backups> {
-        let directory = self.services.first()?.name.clone();
-        Some(self.backups.entry(directory).or_default())
+pub(super) fn end_upgrade(change: &mut Transition<'_>, id: ApplicationId, order: u64, failure: Option<String>) {
+    rolling::settle_rolling_update(change, id);
+    let at = change.now();
+    let Some(server) = change.application(id) else {
+        return;
+    };
+
+    server.upgrade = None;
+    if let Some(backups) = directory_backups(server) {
+        backups.ended = Some(EndedOrder {
+            order,
+            at,
+            failure: failure.map(|reason| truncate_message(&reason)),
+            // Older clients know no value for upgrades.
+            task: None,
+            restored: None,
+        });
     }
 }
 
-impl State {
-    /// The upgrade of a server that is in progress, with the server's service.
-    pub fn upgrade_of(&self, server: ApplicationId) -> Option<(&ServiceReference, &Upgrade)> {
-        let server = self.applications.get(&server)?;
-        server.serves.as_ref().zip(server.upgrade.as_deref())
+/// The record in which clients find the outcome of a move or an upgrade of a server.
+pub(super) fn directory_backups(application: &mut Application) -> Option<&mut Backups> {
+    let directory = application.services.first()?.name.clone();
+    Some(application.backups.entry(directory).or_default())
+}
+
+/// The upgrade of a server that is in progress, with the server's service.
+pub fn upgrade_of(state: &State, server: ApplicationId) -> Option<(&ServiceReference, &Upgrade)> {
+    let server = state.applications.get(&server)?;
+    server.serves.as_ref().zip(server.upgrade.as_deref())
+}
+
+/// True while a backup, a restore or an import needs the server of a service.
+pub fn has_order(state: &State, serves: &ServiceReference) -> bool {
+    copies::backups_of(state, serves.application, &serves.service).is_some_and(|backups| backups.wanted.is_some())
+}
+
+/// Why a service has no backup with a number above `last`. None if it has such a backup.
+fn failure_of_backup(state: &State, serves: &ServiceReference, last: u64) -> Option<String> {
+    let backups = copies::backups_of(state, serves.application, &serves.service);
+    if backups.is_some_and(|backups| backups.last > last) {
+        return None;
     }
 
-    /// True while a backup, a restore or an import needs the server of a service.
-    pub fn has_order(&self, serves: &ServiceReference) -> bool {
-        self.backups_of(serves.application, &serves.service).is_some_and(|backups| backups.wanted.is_some())
-    }
+    let reason = backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref()).unwrap_or("it was canceled");
+    Some(format!("could not make a backup first: {reason}"))
+}
 
-    /// Why a service has no backup with a number above `last`. None if it has such a backup.
-    fn failure_of_backup(&self, serves: &ServiceReference, last: u64) -> Option<String> {
-        let backups = self.backups_of(serves.application, &serves.service);
-        if backups.is_some_and(|backups| backups.last > last) {
-            return None;
-        }
+/// The managed server of a service, if it has major versions and is idle. With a standby, `request` must be a
+/// minor update.
+fn find_upgradable_server<'a>(
+    state: &'a State,
+    application: ApplicationId,
+    service: &ServiceName,
+    request: Option<&UpgradeServer>,
+) -> Result<&'a Application, Rejection> {
+    let owner = state.find_application(application)?;
+    owner.check_not_managed()?;
+    check_service(owner, service)?;
 
+    let kind = owner.services.iter().filter(|spec| spec.name == *service).find_map(|spec| server(spec.plugin.as_str()));
+    let (Some(kind), Some(managed)) = (kind, state.server_of(application, service)) else {
         let reason =
-            backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref()).unwrap_or("it was canceled");
-        Some(format!("could not make a backup first: {reason}"))
+            format!("`{service}` has no managed server of its own; an offered server is upgraded by its administrator");
+        return Err(RejectionCode::Invalid.with(reason));
+    };
+
+    if service_kinds::image_server(state, application, service).is_some() {
+        let reason = format!(
+            "{} keeps the image that it started with: restore a backup into a new service, which pulls \
+             the latest one",
+            kind.title
+        );
+        return Err(RejectionCode::Invalid.with(reason));
+    }
+    if kind.reads_older {
+        let reason = format!(
+            "{} reads the data of older versions, so there is nothing to convert: \
+             make a backup and install the new `{}`, which is used from the server's next start on",
+            kind.title, kind.package
+        );
+        return Err(RejectionCode::Invalid.with(reason));
     }
 
-    /// The managed server of a service, if it has major versions and is idle. With a standby, `request` must be a
-    /// minor update.
-    pub(super) fn find_upgradable_server(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-        request: Option<&UpgradeServer>,
-    ) -> Result<&Application, Rejection> {
-        let owner = self.find_application(application)?;
-        owner.check_not_managed()?;
-        check_service(owner, service)?;
-
-        let kind =
-            owner.services.iter().filter(|spec| spec.name == *service).find_map(|spec| server(spec.plugin.as_str()));
-        let (Some(kind), Some(managed)) = (kind, self.server_of(application, service)) else {
-            let reason = format!(
-                "`{service}` has no managed server of its own; an offered server is upgraded by its administrator"
-            );
-            return Err(RejectionCode::Invalid.with(reason));
-        };
-
-        if self.image_server(application, service).is_some() {
-            let reason = format!(
-                "{} keeps the image that it started with: restore a backup into a new service, which pulls \
-                 the latest one",
-                kind.title
-            );
-            return Err(RejectionCode::Invalid.with(reason));
-        }
-        if kind.reads_older {
-            let reason = format!(
-                "{} reads the data of older versions, so there is nothing to convert: \
-                 make a backup and install the new `{}`, which is used from the server's next start on",
-                kind.title, kind.package
-            );
-            return Err(RejectionCode::Invalid.with(reason));
-        }
-
-        let present_major = managed.live_toolchain().and(managed.server_major);
-        let keeps_major = |request: &UpgradeServer| request.to.is_none() || request.to == present_major;
-        let is_minor = self.supports(Feature::MinorUpdates)
-            && request.is_some_and(|request| !request.undo && keeps_major(request));
-        if is_minor {
-            managed.check_ready_to_roll()?;
-        } else if managed.wanted_standby().is_some() {
-            let reason = format!(
-                "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and \
-                 add it again afterwards",
-                self.application_argument(owner.id)
-            );
-            return Err(RejectionCode::Invalid.with(reason));
-        }
-
-        self.check_not_lost(owner, service)?;
-        check_busy(managed)?;
-        managed.check_standby_gone()?;
-        if managed.upgrade.is_some() || managed.backups.values().any(|backups| backups.wanted.is_some()) {
-            let reason = format!("`{service}` is being upgraded or moved: wait until it has finished");
-            return Err(RejectionCode::Busy.with(reason));
-        }
-
-        Ok(managed)
+    let present_major = servers::live_toolchain(managed).and(managed.server_major);
+    let keeps_major = |request: &UpgradeServer| request.to.is_none() || request.to == present_major;
+    let is_minor =
+        state.supports(Feature::MinorUpdates) && request.is_some_and(|request| !request.undo && keeps_major(request));
+    if is_minor {
+        rolling::check_ready_to_roll(managed)?;
+    } else if managed.wanted_standby().is_some() {
+        let reason = format!(
+            "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and \
+             add it again afterwards",
+            state.application_argument(owner.id)
+        );
+        return Err(RejectionCode::Invalid.with(reason));
     }
+
+    losses::check_not_lost(state, owner, service)?;
+    check_busy(managed)?;
+    server_pairs::check_standby_gone(managed)?;
+    if managed.upgrade.is_some() || managed.backups.values().any(|backups| backups.wanted.is_some()) {
+        let reason = format!("`{service}` is being upgraded or moved: wait until it has finished");
+        return Err(RejectionCode::Busy.with(reason));
+    }
+
+    Ok(managed)
 }

@@ -18,16 +18,16 @@ use crate::text::truncate_message;
 
 /// One effect of a change on one application.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Effect {
-    pub(super) part: Part,
-    pub(super) name: String,
-    pub(super) text: String,
-    pub(super) risk: Option<Risk>,
+pub struct Effect {
+    pub part: Part,
+    pub name: String,
+    pub text: String,
+    pub risk: Option<Risk>,
 }
 
 impl Effect {
     /// The effect as the API shows it.
-    pub(super) fn on(self, workspace: &WorkspaceStub, application: &ApplicationName) -> Difference {
+    pub fn on(self, workspace: &WorkspaceStub, application: &ApplicationName) -> Difference {
         Difference {
             workspace: workspace.clone(),
             application: application.clone(),
@@ -39,7 +39,7 @@ impl Effect {
     }
 
     /// An effect on files, data or requests.
-    pub(super) fn note(text: impl Into<String>, risk: Option<Risk>) -> Self {
+    pub fn note(text: impl Into<String>, risk: Option<Risk>) -> Self {
         Self { part: Part::Other, name: String::new(), text: text.into(), risk }
     }
 }
@@ -53,7 +53,8 @@ struct Fact {
 }
 
 #[derive(Default)]
-struct Facts(BTreeMap<(Part, String), Fact>);
+#[expect(missing_debug_implementations, reason = "the values may be secret")]
+pub struct Facts(BTreeMap<(Part, String), Fact>);
 
 impl Facts {
     fn add(&mut self, part: Part, name: impl std::fmt::Display, value: impl Serialize) {
@@ -129,7 +130,7 @@ impl Facts {
         facts
     }
 
-    fn of_repository(repository: &Repository) -> Self {
+    pub fn of_repository(repository: &Repository) -> Self {
         let Repository { folder, watch, .. } = repository;
         let switch = |is_on| if is_on { "on" } else { "off" };
         let previews = match (repository.has_previews, repository.has_private_previews) {
@@ -238,7 +239,7 @@ fn label(part: Part, name: &str) -> String {
     if name.is_empty() { part.to_string() } else { format!("{part} `{name}`") }
 }
 
-fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
+pub fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
     let keys: BTreeSet<_> = before.keys().chain(after.keys()).filter(|key| before.get(key) != after.get(key)).collect();
     keys.into_iter()
         .map(|key| {
@@ -255,26 +256,15 @@ fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
         .collect()
 }
 
-impl Definition {
-    /// Everything in which `wanted` differs.
-    pub(super) fn differences(&self, wanted: &Self) -> Vec<Effect> {
-        compare(Facts::of(self, wanted), Facts::of(wanted, self))
-    }
+/// Everything in which `wanted` differs.
+pub fn differences(definition: &Definition, wanted: &Definition) -> Vec<Effect> {
+    compare(Facts::of(definition, wanted), Facts::of(wanted, definition))
+}
 
-    /// The options of the repository that differ. They are not among the `differences`, whose summary is stored, and
-    /// so must be the same in older agents.
-    pub(super) fn repository_options(&self, wanted: &Self) -> Vec<Effect> {
-        match (&self.repository, &wanted.repository) {
-            (Some(old), Some(new)) => compare(Facts::of_repository(old), Facts::of_repository(new)),
-            (None, _) | (_, None) => Vec::new(),
-        }
-    }
-
-    /// The names of what a user has changed, for the audit log and the list of releases.
-    pub(crate) fn summarize(&self, wanted: &Self) -> String {
-        let mut effects = self.differences(wanted);
-        effects.retain(|effect| ![Part::Process, Part::InheritedVariable].contains(&effect.part));
-        let labels: Vec<String> = effects.iter().map(|effect| label(effect.part, &effect.name)).collect();
-        truncate_message(&format!("changed {}", labels.join(", ")))
-    }
+/// The names of what a user has changed, for the audit log and the list of releases.
+pub fn summarize(definition: &Definition, wanted: &Definition) -> String {
+    let mut effects = differences(definition, wanted);
+    effects.retain(|effect| ![Part::Process, Part::InheritedVariable].contains(&effect.part));
+    let labels: Vec<String> = effects.iter().map(|effect| label(effect.part, &effect.name)).collect();
+    truncate_message(&format!("changed {}", labels.join(", ")))
 }

@@ -5,23 +5,33 @@ use std::collections::BTreeMap;
 use common::api::VersionState;
 use common::api::applications::Observation;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
-use common::job::JobKind;
+use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
-use super::write::settings_of;
-use crate::applications::check_idle;
-use crate::applications::deploy::Deploy;
-use crate::applications::scale::Scale;
+use crate::applications::checks::check_idle;
+use crate::applications::delete;
+use crate::definition::deleted::UNDELETE_DESCRIPTION;
+use crate::definition::transfer::{begin_transfer, check_transfer};
+use crate::definition::write::{self, with_definition, write_definition};
+use crate::definition::{compare, previews};
+use crate::jobs::lifecycle::waiting_step;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::definitions::definition_of;
+use crate::lookups::jobs;
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::definitions::{Code, DataSource, Definition, DefinitionUndo};
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::procedures::{FirstStart, FirstStartStage, Procedure, Work};
+use crate::releases::change::add_application;
+use crate::releases::deploy::Deploy;
+use crate::scaling::scale::Scale;
 use crate::state::State;
 use crate::transition::Transition;
+use crate::workspaces::lifecycle::find_workspace;
 
-/// Replaces the definition of an application, which need not exist yet. [`State::define`] prepares it.
+/// Replaces the definition of an application, which need not exist yet. `compile::define` prepares it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Define {
     /// The workspace.
@@ -76,7 +86,7 @@ impl LogCommand for Define {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
-        let workspace = state.find_workspace(&self.workspace)?.id;
+        let workspace = find_workspace(state, &self.workspace)?.id;
         let existing = state.application_by_name(workspace, &self.application);
         let application =
             existing.cloned().unwrap_or_else(|| Application::new(&state.counters, workspace, self.application.clone()));
@@ -85,27 +95,27 @@ impl LogCommand for Define {
 
         check_idle(&application)?;
         application.check_scrubbed()?;
-        if state.definition_of(&application) != *self.before {
+        if definition_of(state, &application) != *self.before {
             return Err(stale(format!("`{}` was changed at the same time: try again", self.application)));
         }
-        let defined = state.with_definition(application, &self.wanted, change.author.as_deref())?;
+        let defined = with_definition(state, application, &self.wanted, change.author.as_deref())?;
         if let Operation::Transfer(source) = self.operation {
-            state.check_transfer(&defined, source)?;
+            check_transfer(state, &defined, source)?;
         }
 
         let outcome = match &self.wanted.code {
             Some(code) if self.needs_release() => {
                 let outcome = self.deploy_code(change, code)?;
-                change.observe_deployment(&outcome, self.observation.as_ref());
+                observe_deployment(change, &outcome, self.observation.as_ref());
                 outcome
             }
             Some(_) => Scale { application: id, quantities: self.wanted.quantities.clone() }.apply(change)?,
             None if defined.versions.is_empty() && *self.wanted == Definition::default() => {
-                change.remove_application(id);
+                delete::remove_application(change, id);
                 return Ok(Outcome::Done);
             }
             None if is_new => {
-                change.add_application(defined.clone());
+                add_application(change, defined.clone());
                 Outcome::Done
             }
             None => Outcome::Done,
@@ -122,11 +132,11 @@ impl LogCommand for Define {
             }));
         }
 
-        change.write_definition(defined, &self.before, &self.wanted);
+        write_definition(change, defined, &self.before, &self.wanted);
         match &self.operation {
             Operation::Edit | Operation::Try | Operation::Update | Operation::Prepare | Operation::Reuse(_) => {}
-            Operation::Follow(original) => change.record_followed(id, (**original).clone()),
-            Operation::Transfer(source) => change.begin_transfer(id, *source, self.before.stopped),
+            Operation::Follow(original) => previews::record_followed(change, id, (**original).clone()),
+            Operation::Transfer(source) => begin_transfer(change, id, *source, self.before.stopped),
         }
 
         Ok(outcome)
@@ -146,7 +156,7 @@ impl Define {
     fn describe(&self) -> String {
         match &self.operation {
             Operation::Edit | Operation::Try | Operation::Update | Operation::Prepare => {
-                self.before.summarize(&self.wanted)
+                compare::summarize(&self.before, &self.wanted)
             }
             Operation::Reuse(release) => {
                 format!("ran the code of release {release} with the current settings")
@@ -154,7 +164,7 @@ impl Define {
             Operation::Follow(_) => "followed its original".to_owned(),
             Operation::Transfer(DataSource::Published(_)) => "published it from another workspace".to_owned(),
             Operation::Transfer(DataSource::Previewed(_)) => "copied the data of its original".to_owned(),
-            Operation::Transfer(DataSource::FinalBackups) => super::deleted::UNDELETE_DESCRIPTION.to_owned(),
+            Operation::Transfer(DataSource::FinalBackups) => UNDELETE_DESCRIPTION.to_owned(),
         }
     }
 
@@ -184,7 +194,7 @@ impl Define {
 
     /// Deploys the wanted code with the wanted settings.
     fn deploy_code(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
-        let settings = settings_of(&self.wanted.variables)?;
+        let settings = write::settings_of(&self.wanted.variables)?;
         let outcome = self.deployment(code).apply(change)?;
         let Outcome::Job { application: id, version: number, .. } = outcome else {
             return Ok(outcome);
@@ -230,4 +240,23 @@ impl Define {
 
         Ok(outcome)
     }
+}
+
+/// Adds a last step to a deployment that has just begun, in which its release is observed.
+pub(crate) fn observe_deployment(change: &mut Transition<'_>, outcome: &Outcome, observation: Option<&Observation>) {
+    let (&Outcome::Job { job, .. }, Some(observation)) = (outcome, observation) else {
+        return;
+    };
+
+    let is_first = jobs::release_of(change.state, job).is_some_and(|(application, version)| {
+        application.current.is_none() && (observation.is_concluded || version.spec.has_current_plan())
+    });
+
+    if let Some(record) = change.job(job) {
+        record.job.steps.push(waiting_step(StepName::Observe));
+    }
+
+    let work =
+        Work::FirstStart(FirstStart { observation: observation.clone(), is_first, stage: FirstStartStage::Deploying });
+    change.state.procedures.insert(job, Procedure::new(work));
 }

@@ -3,63 +3,24 @@
 use std::collections::BTreeSet;
 
 use common::api::conditions::PageResponse;
+use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, InstanceTypeName, JobId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobKind, StepName};
 use common::protocol::Feature;
-use common::time::Span;
+use common::rules::BackendProtocol;
 use serde::{Deserialize, Serialize};
 
-use super::{PageSource, has_pages};
-use crate::instances::{Level, has_reached};
+use crate::jobs::failure;
+use crate::jobs::lifecycle::end_and_undo;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::{Application, VersionTarget};
+use crate::records::applications::VersionTarget;
 use crate::records::health::PageCheck;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The time in which an error page must turn into a working page. Until `start_timeout`, a release may say that it is
-/// warming up, with 502 to 504 or by not responding.
-const ERROR_GRACE_PERIOD: Span = Span::seconds(8);
-
-/// The limit for warming up while visitors wait. Routers hold requests for 30 seconds, in which the old release must be
-/// back.
-const HANDOVER_TIMEOUT: Span = Span::seconds(15);
-
-/// The pages that a job waits for.
-#[derive(Clone, Debug)]
-pub struct DuePages {
-    /// The job.
-    pub job: JobId,
-    /// The stage of its check.
-    pub stage: PageCheck,
-    /// The types to compare.
-    pub pairs: Vec<PagePair>,
-}
-
-/// The instances of a type in both releases. Of an exclusive type, only one runs at a time.
-#[derive(Clone, Debug)]
-pub struct PagePair {
-    /// An instance of the current release.
-    pub old: Option<PageSource>,
-    /// An instance of the new release.
-    pub new: Option<PageSource>,
-    /// The time in which the new instance must have warmed up.
-    pub warm_up: Span,
-}
-
-/// The time for which a new release may give this response; none if it is acceptable.
-pub fn grace_period(response: &PageResponse, warm_up: Span) -> Option<Span> {
-    match response.status {
-        // A release may begin to ask for a password, or to limit requests.
-        Some(..=399 | 401 | 429) => None,
-        Some(502..=504) | None => Some(warm_up),
-        Some(_) => Some(ERROR_GRACE_PERIOD),
-    }
-}
-
-/// Records the result of [`DuePages`].
+/// Records the result of `DuePages`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordPages {
     /// The job.
@@ -98,8 +59,8 @@ impl LogCommand for RecordPages {
             );
             let failure =
                 Failure { output_tail: response.output_tail.clone(), ..Failure::new(FailureCode::Unhealthy, message) };
-            let job_failure = crate::jobs::job_failure(step, &failure, &failure.message, Some(*instance));
-            change.end_and_undo(self.job, Some(job_failure));
+            let job_failure = failure::job_failure(step, &failure, &failure.message, Some(*instance));
+            end_and_undo(change, self.job, Some(job_failure));
         } else if let Some(application) = change.application(id) {
             application.page_check = Some(if self.working.is_empty() {
                 PageCheck::Passed
@@ -112,81 +73,36 @@ impl LogCommand for RecordPages {
     }
 }
 
-impl State {
-    /// The jobs whose instances run, and that wait for their pages.
-    pub fn due_pages(&self) -> Vec<DuePages> {
-        self.applications.values().filter_map(|application| self.pages_of(application)).collect()
-    }
+/// True if the running job makes a release current for the first time, and its pages can be compared.
+fn needs_page_check(state: &State, target: VersionTarget) -> bool {
+    let Some(application) = state.applications.get(&target.application) else {
+        return false;
+    };
+    let (Some(record), Some(version)) = (state.running_job(application), application.versions.get(&target.version))
+    else {
+        return false;
+    };
 
-    fn pages_of(&self, application: &Application) -> Option<DuePages> {
-        let stage = application.page_check.clone()?;
-        let record = self.running_job(application)?;
-        let current = application.current_version()?;
-        let next = application.versions.get(&record.job.version_number)?;
+    let job = &record.job;
+    // Jobs without an author only bring new addresses of services, which must not wait.
+    let can_wait = job.by.is_some() || application.update.is_some();
+    let switches = job.kind != JobKind::Rollback && job.steps.iter().any(|step| step.name == StepName::Promote);
+    let is_new = version.is_untried && !version.is_restart();
 
-        let handed_over_types = match (&stage, record.step()?) {
-            // In a safe update, the current release stops in the earlier of these steps.
-            (PageCheck::BeforeSwitch, StepName::BackUp | StepName::Healthy) => None,
-            (PageCheck::AfterHandover(types), StepName::Promote) => Some(types),
-            _ => return None,
-        };
-        if !has_reached(self, application, next.number, Level::Healthy) {
-            return None;
-        }
+    can_wait && switches && is_new && !version.spec.skips_comparison && application.current_types().any(has_pages)
+}
 
-        let pairs = next
-            .types()
-            .filter(|spec| has_pages(spec) && !next.untouched.contains(&spec.name))
-            .filter_map(|spec| {
-                let new = self.source_in(next, &spec.name);
-                let Some(types) = handed_over_types else {
-                    let old = self.source_in(current, &spec.name)?;
-                    return Some(PagePair { old: Some(old), new, warm_up: spec.start_timeout });
-                };
-
-                let warm_up = if application.update.is_some() { spec.start_timeout } else { HANDOVER_TIMEOUT };
-                types.contains(&spec.name).then_some(PagePair { old: None, new, warm_up })
-            })
-            .collect();
-
-        Some(DuePages { job: record.job.id, stage, pairs })
-    }
-
-    /// True if the running job makes a release current for the first time, and its pages can be compared.
-    fn needs_page_check(&self, target: VersionTarget) -> bool {
-        let Some(application) = self.applications.get(&target.application) else {
-            return false;
-        };
-        let (Some(record), Some(version)) = (self.running_job(application), application.versions.get(&target.version))
-        else {
-            return false;
-        };
-
-        let job = &record.job;
-        // Jobs without an author only bring new addresses of services, which must not wait.
-        let can_wait = job.by.is_some() || application.update.is_some();
-        let switches = job.kind != JobKind::Rollback && job.steps.iter().any(|step| step.name == StepName::Promote);
-        let is_new = version.is_untried && !version.is_restart();
-
-        can_wait && switches && is_new && !version.spec.skips_comparison && application.current_types().any(has_pages)
+/// Adds the comparison to a job that makes a release current for the first time.
+pub(crate) fn begin_page_check(change: &mut Transition<'_>, target: VersionTarget) {
+    if change.state.supports(Feature::ReleaseComparison)
+        && needs_page_check(change.state, target)
+        && let Some(application) = change.application(target.application)
+    {
+        application.page_check = Some(PageCheck::BeforeSwitch);
     }
 }
 
-impl Application {
-    /// True while the exclusive types of a new release have not shown that their pages work.
-    pub(crate) fn awaits_pages(&self) -> bool {
-        matches!(self.page_check, Some(PageCheck::AfterHandover(_))) && self.exclusive_owner != self.current
-    }
-}
-
-impl Transition<'_> {
-    /// Adds the comparison to a job that makes a release current for the first time.
-    pub(crate) fn begin_page_check(&mut self, target: VersionTarget) {
-        if self.state.supports(Feature::ReleaseComparison)
-            && self.state.needs_page_check(target)
-            && let Some(application) = self.application(target.application)
-        {
-            application.page_check = Some(PageCheck::BeforeSwitch);
-        }
-    }
+/// True for a type from which visitors get pages. Hearts only speak HTTP/1.1.
+pub fn has_pages(spec: &InstanceTypeSpec) -> bool {
+    spec.is_public() && spec.rules.forwarding.protocol == BackendProtocol::Http1
 }

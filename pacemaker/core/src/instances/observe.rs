@@ -3,263 +3,97 @@
 //! Each report contains the complete current state, so only differences are proposed, and a lost report costs only
 //! time.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use common::application::keep::PATHS_MAX;
-use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
 use common::instance::{Failure, FailureCode, FailureFields, InstanceState, OUTPUT_TAIL_MAX_BYTES};
-use common::node::Role;
 use common::protocol::Feature;
 
-use super::desired_state::has_no_process;
-use crate::action::Action;
-use crate::plan_builder::PlanBuilder;
-use crate::records::instances::{Exposure, Instance, ObservedState};
-use crate::records::nodes::NodeRecord;
+use crate::instances::desired::has_no_process;
+use crate::instances::{goals, moving};
+use crate::jobs::failure;
+use crate::records::instances::{Exposure, ObservedState};
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
 
-/// Examines nodes with new reports. Nodes whose reports contain nothing new are removed from `news`.
-///
-/// A heart that reports the same port for two instances stays in `news`. The owner of the port depends on what
-/// happens to the other instance, which no report announces.
-pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTreeSet<NodeId>) {
-    let state = new_plan.state;
-    let reports = new_plan.reports;
-    let nodes: Vec<NodeId> = news.iter().copied().collect();
-    for id in nodes {
-        if new_plan.busy_nodes.contains(&id) {
-            continue;
-        }
-
-        let node = state.nodes.get(&id).filter(|node| node.is_reporting(Role::Heart));
-        let (Some(node), Some(report)) = (node, reports.hearts.get(&id)) else {
-            news.remove(&id);
-            continue;
-        };
-        if agrees_with_state(new_plan, node, &report.report) {
-            news.remove(&id);
-            continue;
-        }
-
-        let before = new_plan.actions.len();
-        observe_node(new_plan, node, &report.report);
-        if new_plan.is_full() {
-            return;
-        }
-        if new_plan.actions.len() == before && !has_contested_port(&report.report) {
-            news.remove(&id);
-        }
+/// Records what a heart reported about an instance.
+pub(crate) fn observe(
+    change: &mut Transition<'_>,
+    id: InstanceId,
+    generation: Generation,
+    assignment: Generation,
+    seen: &ObservedState,
+) -> Result<(), Rejection> {
+    let before = goals::instance_if_unchanged(change, id, generation)?;
+    if seen.state == InstanceState::Lost {
+        return Err(stale(format!("a heart cannot report instance {id} as lost")));
     }
-}
 
-/// True if a report agrees with the state about every instance of the node, and mentions no other instance. This is
-/// the usual case, and is recognized without copying anything.
-fn agrees_with_state(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
-    let state = new_plan.state;
-    let agrees = |reported: &InstanceReport| {
-        let Some(instance) = state.instances.get(&reported.id) else {
-            return false;
-        };
-
-        let seen = &instance.seen;
-        let is_unchanged = seen.state == reported.state
-            && seen.port == reported.port
-            && seen.pid == reported.pid
-            && seen.restarts == reported.restarts
-            && seen.failure == reported.failure
-            && seen.unready == unready_reason(state, reported)
-            && seen.is_overloaded == is_overloaded(state, report, reported.id)
-            && seen.unreachable == new_plan.reach.unreachability(state, instance);
-        let is_settled = instance.exposure == Exposure::In || instance.quiet;
-        is_unchanged && instance.assigned && is_settled
+    if let Some(port) = seen.port {
+        free_port(change, before.node, id, port);
+    }
+    let index = change.index();
+    let now = change.now();
+    let failure = seen.failure.as_ref().map(|failure| truncate_failure(change.state, failure));
+    let Some(instance) = change.instance(id) else {
+        return Err(stale(format!("there is no instance {id}")));
     };
 
-    report.instances.len() == node.instances.len()
-        && report.instances.iter().all(|reported| node.instances.contains(&reported.id) && agrees(reported))
+    if instance.seen.state != seen.state {
+        instance.since = now;
+    }
+    instance.seen = ObservedState {
+        failure: failure.clone(),
+        unready: seen.unready.as_deref().map(truncate_message),
+        ..seen.clone()
+    };
+    instance.generation = index;
+    let knows_goal = assignment >= instance.goal_generation;
+    let wants_process = instance.wants_process();
+    instance.quiet = !wants_process && knows_goal && has_no_process(seen.state);
+
+    let exposure = match (instance.exposure, seen.state) {
+        (Exposure::Withdrawn, _) => Exposure::Withdrawn,
+        // A heart that has not received the goal yet may be about to stop the instance.
+        (Exposure::Out, InstanceState::Running) if wants_process && knows_goal => Exposure::In,
+        (exposure, InstanceState::Running) => exposure,
+        (_, _) => Exposure::Out,
+    };
+    change.set_exposure(id, exposure);
+
+    // No retry would change the package, so a job that only installs it must not wait.
+    let is_refused = change.state.supports(Feature::RefusedPackages)
+        && failure.as_ref().is_some_and(|failure| failure.code == FailureCode::PackageRefused);
+    let has_failed = seen.state == InstanceState::Failed && knows_goal;
+    if has_failed && (wants_process || is_refused) {
+        failure::fail_job_of(change, &before, failure.as_ref());
+        moving::cancel_sibling_moves(change, &before);
+    }
+
+    Ok(())
 }
 
-fn has_contested_port(report: &HeartReport) -> bool {
-    let mut ports = BTreeSet::new();
-    report.instances.iter().filter_map(|instance| instance.port).any(|port| !ports.insert(port))
-}
+/// An address belongs to one process: the latest report about a port wins.
+fn free_port(change: &mut Transition<'_>, node: NodeId, owner: InstanceId, port: u16) {
+    let others: Vec<InstanceId> = change
+        .state
+        .placed_on(node)
+        .filter(|id| **id != owner)
+        .filter(|id| change.state.instances.get(id).is_some_and(|other| other.seen.port == Some(port)))
+        .copied()
+        .collect();
 
-fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) {
-    let reported: BTreeMap<InstanceId, ObservedState> = seen_instances(new_plan.state, report);
-    let instances: Vec<&Instance> = new_plan.state.instances_of_node(node).collect();
-
-    // Removed instances are forgotten first, because another instance may already use their port.
-    for instance in &instances {
-        let is_gone =
-            !instance.assigned && report.assignment >= instance.goal_generation && !reported.contains_key(&instance.id);
-        if is_gone {
-            new_plan.busy_applications.insert(instance.application);
-            new_plan.add(Action::Forget { instance: instance.id, generation: instance.generation });
-        }
-    }
-
-    for instance in instances {
-        let Some(seen) = reported.get(&instance.id) else {
-            continue;
-        };
-        let seen =
-            ObservedState { unreachable: new_plan.reach.unreachability(new_plan.state, instance), ..seen.clone() };
-        if is_news(new_plan.state, instance, &seen, report) {
-            new_plan.busy_applications.insert(instance.application);
-            new_plan.add(Action::Observe {
-                instance: instance.id,
-                generation: instance.generation,
-                assignment: report.assignment,
-                seen,
-            });
-        }
-    }
-}
-
-/// True if the observation would change the state.
-fn is_news(state: &State, instance: &Instance, seen: &ObservedState, report: &HeartReport) -> bool {
-    if instance.seen != *seen {
-        return true;
-    }
-    if report.assignment < instance.goal_generation {
-        return false;
-    }
-    if instance.wants_process() {
-        // The instance ran all the time, while its goal changed back and forth.
-        return seen.state == InstanceState::Running && instance.exposure == Exposure::Out;
-    }
-
-    !instance.quiet && has_no_process(seen.state) && state.is_exclusive(instance)
-}
-
-/// The reported state of each instance, within the limits of the state, and with each port only once.
-fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, ObservedState> {
-    let mut seen: BTreeMap<InstanceId, ObservedState> = BTreeMap::new();
-    for instance in &report.instances {
-        if instance.state == InstanceState::Lost {
-            continue;
-        }
-        let mut observed = ObservedState::from(instance);
-        observed.failure = observed.failure.as_ref().map(|failure| truncate_failure(state, failure));
-        observed.unready = unready_reason(state, instance);
-        observed.is_overloaded = is_overloaded(state, report, instance.id);
-        seen.insert(instance.id, observed);
-    }
-
-    // If two instances claim a port, it belongs to the instance that already had it, or else to the older instance.
-    let mut owners: BTreeMap<u16, (bool, InstanceId)> = BTreeMap::new();
-    for (id, observed) in &seen {
-        let Some(port) = observed.port else {
-            continue;
-        };
-        let had_port = state.instances.get(id).is_some_and(|instance| instance.seen.port == Some(port));
-        let candidate = (!had_port, *id);
-        owners.entry(port).and_modify(|owner| *owner = candidate.min(*owner)).or_insert(candidate);
-    }
-
-    let port_owners: BTreeSet<InstanceId> = owners.values().map(|(_, id)| *id).collect();
-    for (id, observed) in &mut seen {
-        if !port_owners.contains(id) {
-            observed.port = None;
-        }
-    }
-
-    seen
-}
-
-/// The reported health of an instance, once every pacemaker supports that.
-fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
-    let reason = report.unready.as_ref()?;
-    state.supports(Feature::Readiness).then(|| truncate_message(reason))
-}
-
-/// True if the heart reports an instance as overloaded, once every pacemaker supports that.
-fn is_overloaded(state: &State, report: &HeartReport, instance: InstanceId) -> bool {
-    state.supports(Feature::Overload) && report.overloaded.contains(&instance)
-}
-
-impl Transition<'_> {
-    /// Records what a heart reported about an instance.
-    pub(crate) fn observe(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-        assignment: Generation,
-        seen: &ObservedState,
-    ) -> Result<(), Rejection> {
-        let before = self.instance_if_unchanged(id, generation)?;
-        if seen.state == InstanceState::Lost {
-            return Err(stale(format!("a heart cannot report instance {id} as lost")));
-        }
-
-        if let Some(port) = seen.port {
-            self.free_port(before.node, id, port);
-        }
-        let index = self.index();
-        let now = self.now();
-        let failure = seen.failure.as_ref().map(|failure| truncate_failure(self.state, failure));
-        let Some(instance) = self.instance(id) else {
-            return Err(stale(format!("there is no instance {id}")));
-        };
-
-        if instance.seen.state != seen.state {
-            instance.since = now;
-        }
-        instance.seen = ObservedState {
-            failure: failure.clone(),
-            unready: seen.unready.as_deref().map(truncate_message),
-            ..seen.clone()
-        };
-        instance.generation = index;
-        let knows_goal = assignment >= instance.goal_generation;
-        let wants_process = instance.wants_process();
-        instance.quiet = !wants_process && knows_goal && has_no_process(seen.state);
-
-        let exposure = match (instance.exposure, seen.state) {
-            (Exposure::Withdrawn, _) => Exposure::Withdrawn,
-            // A heart that has not received the goal yet may be about to stop the instance.
-            (Exposure::Out, InstanceState::Running) if wants_process && knows_goal => Exposure::In,
-            (exposure, InstanceState::Running) => exposure,
-            (_, _) => Exposure::Out,
-        };
-        self.set_exposure(id, exposure);
-
-        // No retry would change the package, so a job that only installs it must not wait.
-        let is_refused = self.state.supports(Feature::RefusedPackages)
-            && failure.as_ref().is_some_and(|failure| failure.code == FailureCode::PackageRefused);
-        let has_failed = seen.state == InstanceState::Failed && knows_goal;
-        if has_failed && (wants_process || is_refused) {
-            self.fail_job_of(&before, failure.as_ref());
-            self.cancel_sibling_moves(&before);
-        }
-
-        Ok(())
-    }
-
-    /// An address belongs to one process: the latest report about a port wins.
-    fn free_port(&mut self, node: NodeId, owner: InstanceId, port: u16) {
-        let others: Vec<InstanceId> = self
-            .state
-            .placed_on(node)
-            .filter(|id| **id != owner)
-            .filter(|id| self.state.instances.get(id).is_some_and(|other| other.seen.port == Some(port)))
-            .copied()
-            .collect();
-
-        for other in others {
-            // The generation stays the same, so that the heart's next report about that instance is not stale.
-            if let Some(other) = self.instance(other) {
-                other.seen.port = None;
-            }
+    for other in others {
+        // The generation stays the same, so that the heart's next report about that instance is not stale.
+        if let Some(other) = change.instance(other) {
+            other.seen.port = None;
         }
     }
 }
 
 /// The failure that a heart reported, within the limits of the state.
-pub(crate) fn truncate_failure(state: &State, failure: &Failure) -> Failure {
+pub fn truncate_failure(state: &State, failure: &Failure) -> Failure {
     Failure {
         code: failure.code,
         message: truncate_message(&failure.message),

@@ -3,16 +3,16 @@
 use common::application::InstanceTypeSpec;
 use common::id::VersionNumber;
 use common::instance::{InstanceGoal, InstanceState};
-use common::node::Role;
 
-use super::desired_state::is_met;
+use crate::instances::desired::is_met;
+use crate::instances::desired_state;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
 use crate::state::State;
 
 /// How far an instance must be for a step to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Level {
+pub enum Level {
     /// The instance is assigned to a node.
     Placed,
     /// The instance is installed.
@@ -24,13 +24,13 @@ pub(crate) enum Level {
 }
 
 /// True if enough instances of every type of a version have come this far.
-pub(crate) fn has_reached(state: &State, application: &Application, number: VersionNumber, level: Level) -> bool {
+pub fn has_reached(state: &State, application: &Application, number: VersionNumber, level: Level) -> bool {
     let Some(version) = application.versions.get(&number) else {
         return false;
     };
 
     version.types().all(|spec| {
-        let goal = state.goal_of_type(application, version, spec);
+        let goal = desired_state::goal_of_type(state, application, version, spec);
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
         let reached_count = state
             .assigned_of_type(version, spec)
@@ -58,7 +58,7 @@ fn has_reached_level(instance: &Instance, level: Level) -> bool {
 }
 
 /// How far an instance in this state is. None if it is not making progress.
-pub(crate) fn level_of(state: InstanceState) -> Option<Level> {
+fn level_of(state: InstanceState) -> Option<Level> {
     match state {
         InstanceState::Allocated => Some(Level::Placed),
         InstanceState::Registered | InstanceState::Stopped => Some(Level::Registered),
@@ -69,13 +69,8 @@ pub(crate) fn level_of(state: InstanceState) -> Option<Level> {
 }
 
 /// True if an exclusive type has started, or has evidently failed to.
-pub(crate) fn is_type_settled(
-    state: &State,
-    application: &Application,
-    version: &Version,
-    spec: &InstanceTypeSpec,
-) -> bool {
-    state.goal_of_type(application, version, spec) != Some(InstanceGoal::Running)
+pub fn is_type_settled(state: &State, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
+    desired_state::goal_of_type(state, application, version, spec) != Some(InstanceGoal::Running)
         || state.assigned_of_type(version, spec).all(|instance| match instance.seen.state {
             InstanceState::Failed | InstanceState::Lost => true,
             InstanceState::Running => is_met(instance, InstanceGoal::Running),
@@ -85,33 +80,4 @@ pub(crate) fn is_type_settled(
             | InstanceState::Stopping
             | InstanceState::Stopped => false,
         })
-}
-
-/// True if no heart can report an instance, because its node has no heart or is silent.
-pub(crate) fn is_silent(state: &State, instance: &Instance) -> bool {
-    state.nodes.get(&instance.node).is_none_or(|node| !node.is_reporting(Role::Heart))
-}
-
-impl State {
-    /// Every instance of a version that is not forgotten.
-    pub(crate) fn instances_of(&self, version: &Version) -> impl Iterator<Item = &Instance> {
-        version.instances.iter().filter_map(|instance| self.instances.get(instance))
-    }
-
-    /// The assigned instances of one type of a version.
-    pub(crate) fn assigned_of_type(
-        &self,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> impl Iterator<Item = &Instance> {
-        self.instances_of(version).filter(|instance| instance.assigned && instance.instance_type == spec.name)
-    }
-
-    /// The instances of all versions of an application.
-    pub(crate) fn instances_of_application<'a>(
-        &'a self,
-        application: &'a Application,
-    ) -> impl Iterator<Item = &'a Instance> {
-        application.versions.values().flat_map(|version| self.instances_of(version))
-    }
 }

@@ -6,7 +6,7 @@
 //!   a silent node comes back, a running replacement stays and the returned instance is removed. If the replacement is
 //!   not running yet, the returned instance stays instead.
 //! - *Failing* instances have used up their restarts on their node, or routers cannot connect to them. They stay until
-//!   others serve in their place. At most [`SPARES_MAX`] extra instances are tried elsewhere, so that a program that
+//!   others serve in their place. At most `SPARES_MAX` extra instances are tried elsewhere, so that a program that
 //!   crashes everywhere is not installed on every node.
 //! - *Leaving* instances are on a node that is being drained, or are being moved. They stay until their replacements
 //!   serve, or indefinitely if no other node can take them.
@@ -17,7 +17,8 @@ use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
 
-use super::desired_state::{DesiredInstance, DesiredType, is_met, keeps_failing};
+use crate::instances::desired::{DesiredInstance, DesiredType, is_met, keeps_failing};
+use crate::lookups::suitable_nodes;
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
 
@@ -80,7 +81,7 @@ impl<'a> RankedInstances<'a> {
 
         ranked.is_moving = !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
         ranked.failing_nodes.extend(ranked.failing.iter().map(|instance| instance.node));
-        ranked.can_move = ranked.is_moving && state.has_feasible_node(spec, &ranked.failing_nodes);
+        ranked.can_move = ranked.is_moving && suitable_nodes::has_feasible_node(state, spec, &ranked.failing_nodes);
         if !ranked.can_move {
             let unreplaced = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
             ranked.settled.extend(unreplaced);
@@ -128,13 +129,13 @@ impl<'a> RankedInstances<'a> {
 
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
-        desired.assign_goals(&self.settled, &[(wanted, settled)]);
-        desired.assign_goals(&self.failing, &[(wanted, failing)]);
-        desired.assign_no_start(&self.leaving, goal, leaving);
-        desired.assign_goals(&self.lost, &[(wanted, lost)]);
+        assign_goals(&mut desired, &self.settled, &[(wanted, settled)]);
+        assign_goals(&mut desired, &self.failing, &[(wanted, failing)]);
+        assign_no_start(&mut desired, &self.leaving, goal, leaving);
+        assign_goals(&mut desired, &self.lost, &[(wanted, lost)]);
 
         let missing = shortfall.min(spares.saturating_sub(failing)).saturating_sub(idle);
-        desired.finish(missing)
+        finish(desired, missing)
     }
 
     /// Like [`Self::desired`], for an exclusive type: an instance stops before another starts in its place.
@@ -161,39 +162,37 @@ impl<'a> RankedInstances<'a> {
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
         let idle = settled.saturating_sub(running);
-        desired.assign_goals(&retained, &[(wanted, running), (DesiredInstance::Registered, idle)]);
-        desired.assign_goals(surplus, &[]);
-        desired.assign_no_start(&self.leaving, goal, leaving);
-        desired.assign_goals(&self.lost, &[(wanted, lost)]);
+        assign_goals(&mut desired, &retained, &[(wanted, running), (DesiredInstance::Registered, idle)]);
+        assign_goals(&mut desired, surplus, &[]);
+        assign_no_start(&mut desired, &self.leaving, goal, leaving);
+        assign_goals(&mut desired, &self.lost, &[(wanted, lost)]);
 
         let missing = quantity.saturating_sub(settled).saturating_sub(lost);
-        desired.finish(missing)
+        finish(desired, missing)
     }
 }
 
-impl<'a> DesiredType<'a> {
-    /// Assigns goals to instances in order: each share is a goal and how many instances get it. The rest are removed.
-    fn assign_goals(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
-        let goals = shares
-            .iter()
-            .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
-            .chain(std::iter::repeat(DesiredInstance::Gone));
-        self.wanted.extend(instances.iter().copied().zip(goals));
-    }
+/// Assigns goals to instances in order: each share is a goal and how many instances get it. The rest are removed.
+fn assign_goals<'a>(desired: &mut DesiredType<'a>, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
+    let goals = shares
+        .iter()
+        .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
+        .chain(std::iter::repeat(DesiredInstance::Gone));
+    desired.wanted.extend(instances.iter().copied().zip(goals));
+}
 
-    /// Assigns a goal to the first `count` instances but starts none, because they cannot stay where they are.
-    fn assign_no_start(&mut self, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
-        let (retained, rest) = instances.split_at(count.min(instances.len()));
-        let goals = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
-        self.wanted.extend(goals);
-        self.assign_goals(rest, &[]);
-    }
+/// Assigns a goal to the first `count` instances but starts none, because they cannot stay where they are.
+fn assign_no_start<'a>(desired: &mut DesiredType<'a>, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
+    let (retained, rest) = instances.split_at(count.min(instances.len()));
+    let goals = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
+    desired.wanted.extend(goals);
+    assign_goals(desired, rest, &[]);
+}
 
-    fn finish(mut self, missing: usize) -> Self {
-        self.wanted.sort_unstable_by_key(|(instance, _)| instance.id);
-        self.missing = u32::try_from(missing).unwrap_or(u32::MAX);
-        self
-    }
+fn finish<'a>(mut desired: DesiredType<'a>, missing: usize) -> DesiredType<'a> {
+    desired.wanted.sort_unstable_by_key(|(instance, _)| instance.id);
+    desired.missing = u32::try_from(missing).unwrap_or(u32::MAX);
+    desired
 }
 
 /// True if an instance has reached its goal, or will when this plan has been applied: a running instance that is

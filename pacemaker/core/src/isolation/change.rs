@@ -11,11 +11,13 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
-use crate::applications::restart::Restart;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::nodes::cannot_isolate;
+use crate::lookups::confinement;
+use crate::lookups::suitable_nodes::cannot_isolate;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::releases::restart::Restart;
+use crate::releases::warm::stop_warm;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -56,13 +58,13 @@ impl LogCommand for ChangeIsolation {
         match self.change {
             IsolationChange::Switch { is_on } => {
                 if is_on {
-                    change.state.check_can_isolate()?;
+                    check_can_isolate(change.state)?;
                 }
                 change.state.network.isolation.is_on = Some(is_on);
-                change.queue_restarts(change.state.applications.keys().copied().collect());
+                queue_restarts(change, change.state.applications.keys().copied().collect());
             }
             IsolationChange::Open { address } => {
-                change.state.check_can_open(address)?;
+                check_can_open(change.state, address)?;
                 change.state.network.isolation.opened.insert(canonical(address));
             }
             IsolationChange::Close { address } => {
@@ -77,7 +79,7 @@ impl LogCommand for ChangeIsolation {
                 let isolation = &mut change.state.network.isolation;
                 isolation.exempt.insert(application, from);
                 isolation.exempt.retain(|id, from| *from != Confinement::NONE && applications.contains_key(id));
-                change.queue_restarts(vec![application]);
+                queue_restarts(change, vec![application]);
             }
         }
 
@@ -103,13 +105,13 @@ impl LogCommand for ContinueIsolation {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let text = "began a restart for a change of the isolation".to_owned();
-        state.needs_restart(application).then(|| AuditMessage::application(self.application, text))
+        needs_restart(state, application).then(|| AuditMessage::application(self.application, text))
     }
 
     /// Each application gets one attempt. If that is refused or fails, the application stays among the problems of the
     /// cluster.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if change.state.next_isolation_restart() != Some(*self) {
+        if next_isolation_restart(change.state) != Some(*self) {
             return Err(RejectionCode::Busy.with("it is not the turn of this application"));
         }
 
@@ -118,12 +120,12 @@ impl LogCommand for ContinueIsolation {
 
         // A rollback would bring the instances of the warm release back as they are.
         let record = change.state.applications.get(&application);
-        if record.is_some_and(|record| change.state.is_warm_outdated(record)) {
-            change.stop_warm(application);
+        if record.is_some_and(|record| is_warm_outdated(change.state, record)) {
+            stop_warm(change, application);
         }
 
         let record = change.state.applications.get(&application);
-        if record.is_some_and(|record| change.state.needs_restart(record))
+        if record.is_some_and(|record| needs_restart(change.state, record))
             && let Ok(Outcome::Job { job, .. }) = (Restart { application }).apply(change)
         {
             change.state.network.isolation.restart = Some(job);
@@ -132,95 +134,90 @@ impl LogCommand for ContinueIsolation {
     }
 }
 
-impl State {
-    /// The restart that is due, if any. An application that is busy waits until it is idle.
-    pub fn next_isolation_restart(&self) -> Option<ContinueIsolation> {
-        if self.is_restarting_for_isolation() {
-            return None;
-        }
-
-        let is_ready =
-            |id: &ApplicationId| self.applications.get(id).is_none_or(|application| check_idle(application).is_ok());
-        let application = self.network.isolation.waiting.iter().copied().find(is_ready)?;
-        Some(ContinueIsolation { application })
+/// The restart that is due, if any. An application that is busy waits until it is idle.
+pub fn next_isolation_restart(state: &State) -> Option<ContinueIsolation> {
+    if is_restarting_for_isolation(state) {
+        return None;
     }
 
-    pub(super) fn is_restarting_for_isolation(&self) -> bool {
-        self.network
-            .isolation
-            .restart
-            .and_then(|job| self.jobs.get(&job))
-            .is_some_and(|record| record.job.finished.is_none())
-    }
-
-    /// True if an instance of the current release runs with another confinement. Managed servers are not restarted.
-    pub(super) fn runs_without(&self, application: &Application, wanted: Confinement) -> bool {
-        if application.serves.is_some() {
-            return false;
-        }
-
-        application.current_version().is_some_and(|version| {
-            self.instances_of(version).any(|instance| instance.wants_process() && instance.confinement != wanted)
-        })
-    }
-
-    fn needs_restart(&self, application: &Application) -> bool {
-        application
-            .current_version()
-            .is_some_and(|version| self.runs_without(application, self.confinement(application, version)))
-    }
-
-    /// True if the previous release is still running with another confinement.
-    fn is_warm_outdated(&self, application: &Application) -> bool {
-        let warm = application.warm.and_then(|warm| application.versions.get(&warm.version));
-        warm.is_some_and(|version| {
-            let wanted = self.confinement(application, version);
-            self.instances_of(version).any(|instance| instance.confinement != wanted)
-        })
-    }
-
-    fn check_can_isolate(&self) -> Result<(), Rejection> {
-        let mut hearts = self.nodes_with_role(Role::Heart).map(|node| &node.node.description).peekable();
-        if hearts.peek().is_some() && hearts.all(cannot_isolate) {
-            let needs = Capability::Isolation.needs();
-            return Err(
-                RejectionCode::NotOffered.with(format!("no node can isolate applications: a node needs {needs}"))
-            );
-        }
-        Ok(())
-    }
-
-    fn check_can_open(&self, address: SocketAddr) -> Result<(), Rejection> {
-        let ip = address.ip().to_canonical();
-        let is_ipv6_loopback = ip.is_ipv6() && ip.is_loopback();
-        if address.port() == 0 || ip.is_unspecified() || is_ipv6_loopback {
-            return Err(RejectionCode::Invalid.with(format!(
-                "{address} cannot be opened: name one address with its port, and 127.0.0.1 for the node itself"
-            )));
-        }
-        if self.network.isolation.opened.len() >= OPENED_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!("at most {OPENED_MAX} addresses can be open")));
-        }
-
-        Ok(())
-    }
+    let is_ready =
+        |id: &ApplicationId| state.applications.get(id).is_none_or(|application| check_idle(application).is_ok());
+    let application = state.network.isolation.waiting.iter().copied().find(is_ready)?;
+    Some(ContinueIsolation { application })
 }
 
-impl Transition<'_> {
-    /// Queues the applications that may need a restart. An application with a job is always queued, because it may be
-    /// about to switch to earlier instances.
-    fn queue_restarts(&mut self, mut candidates: Vec<ApplicationId>) {
-        let state = &*self.state;
-        let may_need_restart = |application: &Application| {
-            application.job.is_some() || state.needs_restart(application) || state.is_warm_outdated(application)
-        };
-        candidates.retain(|id| {
-            state
-                .applications
-                .get(id)
-                .is_some_and(|application| application.serves.is_none() && may_need_restart(application))
-        });
+pub fn is_restarting_for_isolation(state: &State) -> bool {
+    state
+        .network
+        .isolation
+        .restart
+        .and_then(|job| state.jobs.get(&job))
+        .is_some_and(|record| record.job.finished.is_none())
+}
 
-        self.state.network.isolation.waiting.extend(candidates);
+/// True if an instance of the current release runs with another confinement. Managed servers are not restarted.
+pub fn runs_without(state: &State, application: &Application, wanted: Confinement) -> bool {
+    if application.serves.is_some() {
+        return false;
     }
+
+    application.current_version().is_some_and(|version| {
+        state.instances_of(version).any(|instance| instance.wants_process() && instance.confinement != wanted)
+    })
+}
+
+fn needs_restart(state: &State, application: &Application) -> bool {
+    application
+        .current_version()
+        .is_some_and(|version| runs_without(state, application, confinement::confinement(state, application, version)))
+}
+
+/// True if the previous release is still running with another confinement.
+fn is_warm_outdated(state: &State, application: &Application) -> bool {
+    let warm = application.warm.and_then(|warm| application.versions.get(&warm.version));
+    warm.is_some_and(|version| {
+        let wanted = confinement::confinement(state, application, version);
+        state.instances_of(version).any(|instance| instance.confinement != wanted)
+    })
+}
+
+fn check_can_isolate(state: &State) -> Result<(), Rejection> {
+    let mut hearts = state.nodes_with_role(Role::Heart).map(|node| &node.node.description).peekable();
+    if hearts.peek().is_some() && hearts.all(cannot_isolate) {
+        let needs = Capability::Isolation.needs();
+        return Err(RejectionCode::NotOffered.with(format!("no node can isolate applications: a node needs {needs}")));
+    }
+    Ok(())
+}
+
+fn check_can_open(state: &State, address: SocketAddr) -> Result<(), Rejection> {
+    let ip = address.ip().to_canonical();
+    let is_ipv6_loopback = ip.is_ipv6() && ip.is_loopback();
+    if address.port() == 0 || ip.is_unspecified() || is_ipv6_loopback {
+        return Err(RejectionCode::Invalid.with(format!(
+            "{address} cannot be opened: name one address with its port, and 127.0.0.1 for the node itself"
+        )));
+    }
+    if state.network.isolation.opened.len() >= OPENED_MAX {
+        return Err(RejectionCode::LimitExceeded.with(format!("at most {OPENED_MAX} addresses can be open")));
+    }
+
+    Ok(())
+}
+
+/// Queues the applications that may need a restart. An application with a job is always queued, because it may be
+/// about to switch to earlier instances.
+fn queue_restarts(change: &mut Transition<'_>, mut candidates: Vec<ApplicationId>) {
+    let state = &*change.state;
+    let may_need_restart = |application: &Application| {
+        application.job.is_some() || needs_restart(state, application) || is_warm_outdated(state, application)
+    };
+    candidates.retain(|id| {
+        state
+            .applications
+            .get(id)
+            .is_some_and(|application| application.serves.is_none() && may_need_restart(application))
+    });
+
+    change.state.network.isolation.waiting.extend(candidates);
 }

@@ -4,6 +4,7 @@ use common::id::JobId;
 use common::instance::{Failure, FailureCode, OUTPUT_TAIL_MAX_BYTES};
 use common::job::{JobFailure, StepName};
 
+use crate::jobs::lifecycle::{end_and_undo, is_abortable_when_current, pass_steps_before, step_of};
 use crate::records::instances::Instance;
 use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
@@ -31,37 +32,35 @@ pub(crate) fn job_failure(
     }
 }
 
-impl Transition<'_> {
-    /// Ends a job at the first failed start of the version that it is bringing up.
-    pub(crate) fn fail_job_of(&mut self, instance: &Instance, failure: Option<&Failure>) {
-        let Some(job) = self.job_bringing_up(instance) else {
-            return;
-        };
+/// Ends a job at the first failed start of the version that it is bringing up.
+pub(crate) fn fail_job_of(change: &mut Transition<'_>, instance: &Instance, failure: Option<&Failure>) {
+    let Some(job) = job_bringing_up(change, instance) else {
+        return;
+    };
 
-        let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
-        let failure = failure.unwrap_or(&unknown);
-        let node = self.state.node_name(instance.node);
-        let message = format!(
-            "instance {} of type `{}` on node {} ({node}) failed: {}",
-            instance.id, instance.instance_type, instance.node, failure.message
-        );
+    let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
+    let failure = failure.unwrap_or(&unknown);
+    let node = change.state.node_name(instance.node);
+    let message = format!(
+        "instance {} of type `{}` on node {} ({node}) failed: {}",
+        instance.id, instance.instance_type, instance.node, failure.message
+    );
 
-        let step = self.step_of(job).map_or(StepName::Start, |step| failed_step(failure.code, step));
-        self.pass_steps_before(job, step);
-        let failure = job_failure(step, failure, &message, Some(instance.id));
-        self.end_and_undo(job, Some(failure));
-    }
+    let step = step_of(change, job).map_or(StepName::Start, |step| failed_step(failure.code, step));
+    pass_steps_before(change, job, step);
+    let failure = job_failure(step, failure, &message, Some(instance.id));
+    end_and_undo(change, job, Some(failure));
+}
 
-    /// The running job that is bringing up an instance's version and can still be undone.
-    fn job_bringing_up(&self, instance: &Instance) -> Option<JobId> {
-        let application = self.state.applications.get(&instance.application)?;
-        let record = self.state.running_job(application)?;
-        let can_be_undone =
-            application.current != Some(instance.version) || self.state.is_abortable_when_current(record);
-        let is_bringing_up =
-            record.job.version_number == instance.version && can_be_undone && record.step()? < StepName::Drain;
-        is_bringing_up.then_some(record.job.id)
-    }
+/// The running job that is bringing up an instance's version and can still be undone.
+fn job_bringing_up(change: &Transition<'_>, instance: &Instance) -> Option<JobId> {
+    let application = change.state.applications.get(&instance.application)?;
+    let record = change.state.running_job(application)?;
+    let can_be_undone =
+        application.current != Some(instance.version) || is_abortable_when_current(change.state, record);
+    let is_bringing_up =
+        record.job.version_number == instance.version && can_be_undone && record.step()? < StepName::Drain;
+    is_bringing_up.then_some(record.job.id)
 }
 
 /// The step at which an instance with this failure stopped, or the job's current step if that is later.

@@ -7,32 +7,22 @@
 //! ```
 
 use common::api::definitions::Stopped;
-use common::application::InstanceTypeSpec;
-use common::assignment::{AssignedBuild, AssignedRun};
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobFailure, JobKind, JobState, StepName};
 use common::protocol::Feature;
-use common::secret::Secret;
-use common::time::Span;
 use serde::{Deserialize, Serialize};
 
-use super::build::outcome;
-use super::silence::are_commands_lost;
-use crate::action::Action;
+use crate::jobs::lifecycle::{add_job, unassign_builder};
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::plan_builder::PlanBuilder;
-use crate::records::applications::{Application, TypeRef, Version, VersionTarget};
-use crate::records::jobs::{JobRecord, Run};
+use crate::records::applications::VersionTarget;
+use crate::records::jobs::Run;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
-
-/// The time limit of a command.
-const COMMAND_TIME_LIMIT: Span = Span::seconds(24 * 3600);
 
 /// Runs a one-off command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,37 +91,19 @@ impl LogCommand for StartRun {
                 .with("the chosen release or node has just been removed: run the command again"));
         }
 
-        let outcome = change.add_job(JobKind::Run, self.target, &[StepName::Run]);
+        let outcome = add_job(change, JobKind::Run, self.target, &[StepName::Run]);
         if let Outcome::Job { job, .. } = outcome {
-            change.begin_run(job, self);
-            change.bind_files_of_run(self.target);
+            begin_run(change, job, self);
+            bind_files_of_run(change, self.target);
         }
         Ok(outcome)
     }
 }
 
-/// Plans the next action for an application's commands.
-pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
-    application.runs.iter().find_map(|job| {
-        let record = new_plan.state.jobs.get(job)?;
-        let node = record.builder?;
-        let failure_reason = match application.versions.get(&record.job.version_number) {
-            None => Some("its release was removed while it was running"),
-            Some(_) if are_commands_lost(new_plan, node) => Some(NODE_LOST_MESSAGE),
-            Some(_) => None,
-        };
-
-        match failure_reason {
-            None => outcome(new_plan, *job, node, false),
-            Some(reason) => Some(Action::FailBuild { job: *job, node, failure: command_failure(reason) }),
-        }
-    })
-}
-
-const NODE_LOST_MESSAGE: &str =
+pub const NODE_LOST_MESSAGE: &str =
     "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
-fn command_failure(reason: &str) -> Failure {
+pub fn command_failure(reason: &str) -> Failure {
     Failure::new(FailureCode::Exited, reason)
 }
 
@@ -140,97 +112,73 @@ pub(super) fn lost_failure() -> Failure {
     command_failure(NODE_LOST_MESSAGE)
 }
 
-impl State {
-    /// A command, as its node's assignment describes it.
-    pub(crate) fn assigned_run(
-        &self,
-        record: &JobRecord,
-        application: &Application,
-        version: &Version,
-    ) -> Option<AssignedBuild> {
-        let run = record.run.as_ref()?;
-        let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
-        let environment = self.for_command(application, version).environment_of(spec);
-        let type_ref = TypeRef { application, version, spec };
-        let command = run.command.as_ref();
-
-        Some(AssignedBuild {
-            scripts: spec.startup.clone(),
-            run: Some(AssignedRun {
-                instance_type: spec.name.clone(),
-                command: command.map(|Sealed(text)| Secret::new(text.clone())),
-                limits: spec.limits,
-                directory: spec.directory.clone(),
-            }),
-            ..self.assigned_command(record, type_ref, environment, COMMAND_TIME_LIMIT)?
-        })
+/// Makes the next release stay on the node where a command in a failed release may write files.
+fn bind_files_of_run(change: &mut Transition<'_>, target: VersionTarget) {
+    if change.state.supports(Feature::FailedReleases)
+        && let Some(application) = change.application(target.application)
+        && let Some(version) = application.versions.get(&target.version)
+    {
+        application.has_files |= version.is_untried && version.directories().next().is_some();
     }
 }
 
-impl Transition<'_> {
-    /// Makes the next release stay on the node where a command in a failed release may write files.
-    fn bind_files_of_run(&mut self, target: VersionTarget) {
-        if self.state.supports(Feature::FailedReleases)
-            && let Some(application) = self.application(target.application)
-            && let Some(version) = application.versions.get(&target.version)
-        {
-            application.has_files |= version.is_untried && version.directories().next().is_some();
-        }
+/// Starts the step of a job that has only one step.
+pub(crate) fn start_steps(change: &mut Transition<'_>, id: JobId) {
+    let now = change.now();
+    for step in change.job(id).into_iter().flat_map(|record| &mut record.job.steps) {
+        step.state = JobState::Running;
+        step.started = Some(now);
+    }
+}
+
+fn begin_run(change: &mut Transition<'_>, id: JobId, command: &StartRun) {
+    start_steps(change, id);
+    if let Some(record) = change.job(id) {
+        record.builder = Some(command.node);
+        record.run = Some(Run { instance_type: command.instance_type.clone(), command: command.command.clone() });
+    }
+    if let Some(node) = change.node(command.node) {
+        node.builds.insert(id);
+    }
+    if let Some(application) = change.application(command.target.application) {
+        application.runs.insert(id);
+    }
+}
+
+/// Ends a job that has one step. The node of a command ends the processes that are left.
+pub(crate) fn end_single_step_job(
+    change: &mut Transition<'_>,
+    id: JobId,
+    state: JobState,
+    failure: Option<JobFailure>,
+) {
+    unassign_builder(change, id);
+    let now = change.now();
+    let Some(record) = change.job(id) else {
+        return;
+    };
+
+    // The log has the command, and nothing else needs it.
+    record.run = None;
+    let job = &mut record.job;
+    job.state = state;
+    job.failure = failure;
+    job.finished = Some(now);
+    for step in &mut job.steps {
+        step.state = state;
+        step.ended = Some(now);
     }
 
-    /// Starts the step of a job that has only one step.
-    pub(crate) fn start_steps(&mut self, id: JobId) {
-        let now = self.now();
-        for step in self.job(id).into_iter().flat_map(|record| &mut record.job.steps) {
-            step.state = JobState::Running;
-            step.started = Some(now);
-        }
+    let application = job.application;
+    if let Some(application) = change.application(application) {
+        application.runs.remove(&id);
     }
+}
 
-    fn begin_run(&mut self, id: JobId, command: &StartRun) {
-        self.start_steps(id);
-        if let Some(record) = self.job(id) {
-            record.builder = Some(command.node);
-            record.run = Some(Run { instance_type: command.instance_type.clone(), command: command.command.clone() });
-        }
-        if let Some(node) = self.node(command.node) {
-            node.builds.insert(id);
-        }
-        if let Some(application) = self.application(command.target.application) {
-            application.runs.insert(id);
-        }
-    }
-
-    /// Ends a job that has one step. The node of a command ends the processes that are left.
-    pub(crate) fn end_single_step_job(&mut self, id: JobId, state: JobState, failure: Option<JobFailure>) {
-        self.unassign_builder(id);
-        let now = self.now();
-        let Some(record) = self.job(id) else {
-            return;
-        };
-
-        // The log has the command, and nothing else needs it.
-        record.run = None;
-        let job = &mut record.job;
-        job.state = state;
-        job.failure = failure;
-        job.finished = Some(now);
-        for step in &mut job.steps {
-            step.state = state;
-            step.ended = Some(now);
-        }
-
-        let application = job.application;
-        if let Some(application) = self.application(application) {
-            application.runs.remove(&id);
-        }
-    }
-
-    /// Ends all commands of an application.
-    pub(crate) fn end_runs(&mut self, application: ApplicationId) {
-        let runs = self.state.applications.get(&application).map(|application| application.runs.clone());
-        for job in runs.unwrap_or_default() {
-            self.end_single_step_job(job, JobState::Aborted, None);
-        }
+/// Ends all commands of an application.
+pub(crate) fn end_runs(change: &mut Transition<'_>, application: ApplicationId) {
+    let runs = change.state.applications.get(&application).map(|application| application.runs.clone());
+    for job in runs.unwrap_or_default() {
+        end_single_step_job(change, job, JobState::Aborted, None);
     }
 }

@@ -7,8 +7,8 @@ use common::network;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::describe::node_not_found;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::describe::node_not_found;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;

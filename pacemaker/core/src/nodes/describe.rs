@@ -8,9 +8,10 @@ use common::node::{Node, NodeDescription, NodeState, Role};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::silence::refresh_node_state;
+use crate::applications::files::place_lost_files;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::silence::{self, refresh_node_state};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -36,8 +37,8 @@ impl LogCommand for RegisterNode {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         check_description(&self.description)?;
         match change.state.node_by_key(&self.description.key) {
-            Some(id) => change.update_node(id, &self.description),
-            None => change.insert_node(&self.description, None),
+            Some(id) => update_node(change, id, &self.description),
+            None => insert_node(change, &self.description, None),
         }
     }
 }
@@ -71,124 +72,127 @@ impl LogCommand for DescribeNode {
                 .with(format!("node {id} joined with another key, and a node cannot change its key")));
         }
 
-        change.update_node(*id, description)
+        update_node(change, *id, description)
     }
 }
 
-impl Transition<'_> {
-    /// Updates the description of a known node, within its granted roles.
-    pub(crate) fn update_node(&mut self, id: NodeId, description: &NodeDescription) -> Result<Outcome, Rejection> {
-        let granted = self.state.nodes.get(&id).and_then(|node| node.granted.as_ref());
-        if let Some(granted) = granted {
-            check_granted(granted, &description.roles)?;
-        }
+/// Updates the description of a known node, within its granted roles.
+pub(crate) fn update_node(
+    change: &mut Transition<'_>,
+    id: NodeId,
+    description: &NodeDescription,
+) -> Result<Outcome, Rejection> {
+    let granted = change.state.nodes.get(&id).and_then(|node| node.granted.as_ref());
+    if let Some(granted) = granted {
+        check_granted(granted, &description.roles)?;
+    }
 
-        if !description.roles.contains(&Role::Heart) {
-            for instance in self.instances_on(id) {
-                self.mark_lost(instance);
+    if !description.roles.contains(&Role::Heart) {
+        for instance in silence::instances_on(change, id) {
+            change.mark_lost(instance);
+        }
+    }
+
+    let old_addresses = change.state.node(id).map(|node| node.description.peer_addresses());
+    if old_addresses != Some(description.peer_addresses()) {
+        change.renew_firewalls();
+    }
+
+    let is_changed = change.state.node(id).is_some_and(|node| node.description != *description);
+    let now = change.now();
+    for application in applications_on(change, id) {
+        // The node's new address is also the address of its backends.
+        change.touch_application(application);
+    }
+
+    if let Some(node) = change.node(id) {
+        // A public address that was also the address for peers moves with the machine.
+        let old = node.node.description.address;
+        let new = description.address;
+        if is_private(old) == is_private(new) {
+            for address in node.node.public_addresses.iter_mut().filter(|address| **address == old) {
+                *address = new;
             }
         }
 
-        let old_addresses = self.state.node(id).map(|node| node.description.peer_addresses());
-        if old_addresses != Some(description.peer_addresses()) {
-            self.renew_firewalls();
+        node.node.description = description.clone();
+        node.registered = now;
+        if std::mem::take(&mut node.is_shutting_down) {
+            node.is_draining = false;
         }
-
-        let is_changed = self.state.node(id).is_some_and(|node| node.description != *description);
-        let now = self.now();
-        for application in self.applications_on(id) {
-            // The node's new address is also the address of its backends.
-            self.touch_application(application);
-        }
-
-        if let Some(node) = self.node(id) {
-            // A public address that was also the address for peers moves with the machine.
-            let old = node.node.description.address;
-            let new = description.address;
-            if is_private(old) == is_private(new) {
-                for address in node.node.public_addresses.iter_mut().filter(|address| **address == old) {
-                    *address = new;
-                }
-            }
-
-            node.node.description = description.clone();
-            node.registered = now;
-            if std::mem::take(&mut node.is_shutting_down) {
-                node.is_draining = false;
-            }
-            node.silent.retain(|role| description.roles.contains(role));
-            refresh_node_state(node);
-        }
-
-        if is_changed {
-            self.renew_isolation();
-        }
-        self.place_lost_files();
-        self.update_summary(id);
-        Ok(Outcome::Node(id))
+        node.silent.retain(|role| description.roles.contains(role));
+        refresh_node_state(node);
     }
 
-    /// Adds a node with a new ID.
-    pub(crate) fn insert_node(
-        &mut self,
-        description: &NodeDescription,
-        granted: Option<&BTreeSet<Role>>,
-    ) -> Result<Outcome, Rejection> {
-        self.check_node_limit()?;
-        let counter = &mut self.state.counters.node;
-        *counter = counter.saturating_add(1);
-        let id = NodeId(*counter);
-
-        let record = NodeRecord {
-            silent_since: None,
-            node: Node { id, description: description.clone(), state: NodeState::Active, public_addresses: Vec::new() },
-            registered: self.now(),
-            silent: BTreeSet::new(),
-            assignment_generation: Generation(0),
-            instances: BTreeSet::new(),
-            builds: BTreeSet::new(),
-            is_draining: false,
-            is_shutting_down: false,
-            starting: Some(0),
-            altered: Generation(0),
-            changed: Generation(0),
-            granted: granted.cloned(),
-            deleted_applications: Vec::new(),
-            deleted_directories: Vec::new(),
-            router_ports: None,
-            tcp_ports: Vec::new(),
-            lacks_isolation: false,
-        };
-
-        self.add_node_record(record);
-        Ok(Outcome::Node(id))
+    if is_changed {
+        change.renew_isolation();
     }
+    place_lost_files(change);
+    change.update_summary(id);
+    Ok(Outcome::Node(id))
+}
 
-    pub(super) fn check_node_limit(&self) -> Result<(), Rejection> {
-        if self.state.nodes.len() < NODES_MAX {
-            return Ok(());
-        }
-        let reason = format!("the cluster has {NODES_MAX} nodes, which is the limit");
-        Err(RejectionCode::LimitExceeded.with(reason))
-    }
+/// Adds a node with a new ID.
+pub(crate) fn insert_node(
+    change: &mut Transition<'_>,
+    description: &NodeDescription,
+    granted: Option<&BTreeSet<Role>>,
+) -> Result<Outcome, Rejection> {
+    check_node_limit(change)?;
+    let counter = &mut change.state.counters.node;
+    *counter = counter.saturating_add(1);
+    let id = NodeId(*counter);
 
-    pub(super) fn add_node_record(&mut self, record: NodeRecord) {
-        let id = record.node.id;
-        // Mark the node as changed before it exists: its new assignment needs a generation, even if it is empty.
-        self.touch_node(id);
-        self.state.nodes.insert(id, record);
-        self.renew_firewalls();
-        self.place_lost_files();
-        self.update_summary(id);
-    }
+    let record = NodeRecord {
+        silent_since: None,
+        node: Node { id, description: description.clone(), state: NodeState::Active, public_addresses: Vec::new() },
+        registered: change.now(),
+        silent: BTreeSet::new(),
+        assignment_generation: Generation(0),
+        instances: BTreeSet::new(),
+        builds: BTreeSet::new(),
+        is_draining: false,
+        is_shutting_down: false,
+        starting: Some(0),
+        altered: Generation(0),
+        changed: Generation(0),
+        granted: granted.cloned(),
+        deleted_applications: Vec::new(),
+        deleted_directories: Vec::new(),
+        router_ports: None,
+        tcp_ports: Vec::new(),
+        lacks_isolation: false,
+    };
 
-    pub(crate) fn applications_on(&self, node: NodeId) -> BTreeSet<ApplicationId> {
-        self.state
-            .placed_on(node)
-            .filter_map(|instance| self.state.instances.get(instance))
-            .map(|instance| instance.application)
-            .collect()
+    add_node_record(change, record);
+    Ok(Outcome::Node(id))
+}
+
+pub(super) fn check_node_limit(change: &Transition<'_>) -> Result<(), Rejection> {
+    if change.state.nodes.len() < NODES_MAX {
+        return Ok(());
     }
+    let reason = format!("the cluster has {NODES_MAX} nodes, which is the limit");
+    Err(RejectionCode::LimitExceeded.with(reason))
+}
+
+pub(super) fn add_node_record(change: &mut Transition<'_>, record: NodeRecord) {
+    let id = record.node.id;
+    // Mark the node as changed before it exists: its new assignment needs a generation, even if it is empty.
+    change.touch_node(id);
+    change.state.nodes.insert(id, record);
+    change.renew_firewalls();
+    place_lost_files(change);
+    change.update_summary(id);
+}
+
+pub(crate) fn applications_on(change: &Transition<'_>, node: NodeId) -> BTreeSet<ApplicationId> {
+    change
+        .state
+        .placed_on(node)
+        .filter_map(|instance| change.state.instances.get(instance))
+        .map(|instance| instance.application)
+        .collect()
 }
 
 /// The newest protocol feature that a description uses.

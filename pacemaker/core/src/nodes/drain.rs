@@ -8,10 +8,19 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::describe::node_not_found;
-use super::silence::refresh_node_state;
+use crate::applications::files::mark_files_lost;
+use crate::data::abort::cancel_orders_on;
+use crate::data::lost::lost_with;
+use crate::data::only_copies::{check_only_copies, only_copies};
+use crate::data::standbys::files::remove_from_file_standbys;
+use crate::data::standbys::postgres;
+use crate::instances::leases;
+use crate::jobs::build::lose_builder;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::data_owners;
+use crate::nodes::describe::{self, node_not_found};
+use crate::nodes::silence::{self, refresh_node_state};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -34,7 +43,7 @@ impl LogCommand for DrainNode {
 
     /// Draining a drained node changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        change.set_draining(self.node, true)
+        set_draining(change, self.node, true)
     }
 }
 
@@ -55,7 +64,7 @@ impl LogCommand for UndrainNode {
 
     /// Repeating it changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        change.set_draining(self.node, false)
+        set_draining(change, self.node, false)
     }
 }
 
@@ -75,7 +84,7 @@ impl LogCommand for RemoveNode {
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let lost_data = match state.only_copies(self.node).len() {
+        let lost_data = match only_copies(state, self.node).len() {
             0 => String::new(),
             1 => " and the only copy of the data of a service".to_owned(),
             count => format!(" and the only copy of the data of {count} services"),
@@ -88,29 +97,29 @@ impl LogCommand for RemoveNode {
     /// ([`ReadmitNode`](crate::command::ReadmitNode)).
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.node;
-        change.state.check_removal(id, change.now())?;
+        check_removal(change.state, id, change.now())?;
         if change.state.supports(Feature::LostData) && !self.loses_data {
-            change.state.check_only_copies(id)?;
+            check_only_copies(change.state, id)?;
         }
 
         if change.state.supports(Feature::RecentClusterBackups) {
-            change.state.was_redundant |= change.state.has_redundant_pacemakers();
+            change.state.was_redundant |= has_redundant_pacemakers(change.state);
         }
-        change.remove_from_pairs(id);
-        change.remove_from_file_standbys(id);
-        change.cancel_orders_on(id);
-        change.mark_files_lost(id);
-        for instance in change.instances_on(id) {
+        postgres::remove_from_pairs(change, id);
+        remove_from_file_standbys(change, id);
+        cancel_orders_on(change, id);
+        mark_files_lost(change, id);
+        for instance in silence::instances_on(change, id) {
             change.remove_instance(instance);
         }
         let builds = change.state.nodes.get(&id).map(|node| node.builds.clone());
         for job in builds.into_iter().flatten() {
-            change.lose_builder(job, id);
+            lose_builder(change, job, id);
         }
 
         let record = change.state.nodes.get(&id).cloned();
         change.remove_node_record(id);
-        if !change.state.lost_with(id).is_empty() {
+        if !lost_with(change.state, id).is_empty() {
             let removed = &mut change.state.removed_nodes;
             if let Some(record) = record {
                 removed.insert(id, record);
@@ -123,93 +132,90 @@ impl LogCommand for RemoveNode {
     }
 }
 
-impl State {
-    /// Refuses the removal of a node that is still needed.
-    ///
-    /// Nothing on the node may still serve, and no exclusive instance may still run there, because a successor
-    /// elsewhere would not know about that instance.
-    ///
-    /// # Errors
-    /// Says what prevents the removal, and what to do.
-    pub fn check_removal(&self, id: NodeId, now: Timestamp) -> Result<(), Rejection> {
-        let Some(node) = self.nodes.get(&id) else {
-            return Err(node_not_found(id));
-        };
-        let name = &node.node.description.name;
-        let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
-        let instances = || self.instances_of_node(node);
+/// Refuses the removal of a node that is still needed.
+///
+/// Nothing on the node may still serve, and no exclusive instance may still run there, because a successor
+/// elsewhere would not know about that instance.
+///
+/// # Errors
+/// Says what prevents the removal, and what to do.
+pub fn check_removal(state: &State, id: NodeId, now: Timestamp) -> Result<(), Rejection> {
+    let Some(node) = state.nodes.get(&id) else {
+        return Err(node_not_found(id));
+    };
+    let name = &node.node.description.name;
+    let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
+    let instances = || state.instances_of_node(node);
 
-        let live_count = instances().filter(|instance| instance.seen.state != InstanceState::Lost).count();
-        if live_count > 0 {
-            let data = self.only_copies(id);
-            let command = data.first().and_then(|data| self.command_to_move(data));
-            let advice = command.map_or_else(
-                || format!("drain it first (`pm node drain {id}`), and wait until it is empty"),
-                |command| format!("move its data to another machine first, beginning with {command}"),
-            );
-            return busy(format!("node {id} ({name}) still has {live_count} instances: {advice}"));
-        }
-
-        let owner_awaiting_rescue =
-            self.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
-        if let Some(owner) = owner_awaiting_rescue
-            && !self.is_silent(id)
-            && self.supports(Feature::SetAsideCopies)
-        {
-            return busy(format!(
-                "node {id} ({name}) still has the data of `{}` from before a takeover: \
-                 wait until that is kept as a backup, or switch the machine off to give it up",
-                owner.name
-            ));
-        }
-
-        let is_silent = node.silent.contains(&Role::Heart);
-        let runs_once = |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
-        if !is_silent && let Some(job) = node.builds.iter().filter_map(|job| self.jobs.get(job)).find(runs_once) {
-            return busy(format!(
-                "node {id} ({name}) runs commands of job {}: wait until they have finished",
-                job.job.id
-            ));
-        }
-
-        if !node.is_draining && self.live_routers().any(|router| router.node.id == id) {
-            return busy(format!(
-                "the router of node {id} ({name}) is still running: \
-                 drain it first (`pm node drain {id}`), and wait until it gets no requests"
-            ));
-        }
-
-        let may_run_until = instances()
-            .filter_map(|instance| self.may_still_run_until(instance, Timestamp(0)))
-            .filter(|until| *until > now)
-            .max();
-        if let Some(until) = may_run_until {
-            // The log's time may be ahead of every clock, so the message gives a duration.
-            let wait = until.since(now).0.div_ceil(1000);
-            return busy(format!(
-                "node {id} ({name}) is down, and an exclusive instance may still run there: \
-                 it can be removed in {wait}s"
-            ));
-        }
-
-        Ok(())
+    let live_count = instances().filter(|instance| instance.seen.state != InstanceState::Lost).count();
+    if live_count > 0 {
+        let data = only_copies(state, id);
+        let command = data.first().and_then(|data| data_owners::command_to_move(state, data));
+        let advice = command.map_or_else(
+            || format!("drain it first (`pm node drain {id}`), and wait until it is empty"),
+            |command| format!("move its data to another machine first, beginning with {command}"),
+        );
+        return busy(format!("node {id} ({name}) still has {live_count} instances: {advice}"));
     }
+
+    let owner_awaiting_rescue = state.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
+    if let Some(owner) = owner_awaiting_rescue
+        && !state.is_silent(id)
+        && state.supports(Feature::SetAsideCopies)
+    {
+        return busy(format!(
+            "node {id} ({name}) still has the data of `{}` from before a takeover: \
+             wait until that is kept as a backup, or switch the machine off to give it up",
+            owner.name
+        ));
+    }
+
+    let is_silent = node.silent.contains(&Role::Heart);
+    let runs_once = |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
+    if !is_silent && let Some(job) = node.builds.iter().filter_map(|job| state.jobs.get(job)).find(runs_once) {
+        return busy(format!("node {id} ({name}) runs commands of job {}: wait until they have finished", job.job.id));
+    }
+
+    if !node.is_draining && state.live_routers().any(|router| router.node.id == id) {
+        return busy(format!(
+            "the router of node {id} ({name}) is still running: \
+             drain it first (`pm node drain {id}`), and wait until it gets no requests"
+        ));
+    }
+
+    let may_run_until = instances()
+        .filter_map(|instance| leases::may_still_run_until(state, instance, Timestamp(0)))
+        .filter(|until| *until > now)
+        .max();
+    if let Some(until) = may_run_until {
+        // The log's time may be ahead of every clock, so the message gives a duration.
+        let wait = until.since(now).0.div_ceil(1000);
+        return busy(format!(
+            "node {id} ({name}) is down, and an exclusive instance may still run there: \
+             it can be removed in {wait}s"
+        ));
+    }
+
+    Ok(())
 }
 
-impl Transition<'_> {
-    pub(super) fn set_draining(&mut self, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {
-        for application in self.applications_on(id) {
-            self.touch_application(application);
-        }
-
-        let Some(node) = self.node(id) else {
-            return Err(node_not_found(id));
-        };
-        node.is_draining = is_draining;
-        node.is_shutting_down = false;
-        refresh_node_state(node);
-
-        self.update_summary(id);
-        Ok(Outcome::Done)
+pub(super) fn set_draining(change: &mut Transition<'_>, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {
+    for application in describe::applications_on(change, id) {
+        change.touch_application(application);
     }
+
+    let Some(node) = change.node(id) else {
+        return Err(node_not_found(id));
+    };
+    node.is_draining = is_draining;
+    node.is_shutting_down = false;
+    refresh_node_state(node);
+
+    change.update_summary(id);
+    Ok(Outcome::Done)
+}
+
+/// True with three or more pacemakers. While a single pacemaker is moved or restored, there are two.
+pub fn has_redundant_pacemakers(state: &State) -> bool {
+    state.nodes_with_role(Role::Pacemaker).count() >= 3
 }

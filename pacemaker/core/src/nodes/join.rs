@@ -17,9 +17,9 @@ use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::describe::{check_description, check_granted};
 use crate::limits::{JOIN_TOKEN_KEPT, JOIN_TOKENS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::describe::{self, check_description, check_granted, description_feature};
 use crate::records::nodes::JoinGrant;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -95,7 +95,7 @@ pub struct JoinNode {
 
 impl LogCommand for JoinNode {
     fn needs(&self) -> Option<Feature> {
-        super::describe::description_feature(&self.description)
+        description_feature(&self.description)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -115,7 +115,7 @@ impl LogCommand for JoinNode {
         let node_with_key = change.state.node_by_key(&description.key);
         if let Some(node) = grant.used_by {
             return if node_with_key == Some(node) {
-                change.update_node(node, description)
+                describe::update_node(change, node, description)
             } else {
                 Err(token_rejection("has already been used, and works for only one node"))
             };
@@ -129,7 +129,7 @@ impl LogCommand for JoinNode {
             return Err(key_is_taken(node));
         }
 
-        let outcome = change.insert_node(description, Some(&grant.roles))?;
+        let outcome = describe::insert_node(change, description, Some(&grant.roles))?;
         if let Outcome::Node(node) = outcome
             && let Some(cluster) = &mut change.state.cluster
             && let Some(grant) = cluster.join_tokens.get_mut(token)
@@ -151,26 +151,24 @@ pub struct JoinTokenRecord {
     pub expires: Timestamp,
 }
 
-impl Transition<'_> {
-    /// The first tokens of a cluster, without tokens that expired before it was created.
-    pub(crate) fn first_join_tokens(
-        &self,
-        records: &[JoinTokenRecord],
-    ) -> Result<BTreeMap<String, JoinGrant>, Rejection> {
-        let mut tokens = BTreeMap::new();
-        for record in records {
-            if record.expires <= self.now() {
-                continue;
-            }
-            check_token(&record.hash, &record.roles, record.expires, self.now())?;
-            let grant =
-                JoinGrant { roles: record.roles.clone(), expires: record.expires, shown_expires: None, used_by: None };
-            tokens.insert(record.hash.clone(), grant);
+/// The first tokens of a cluster, without tokens that expired before it was created.
+pub(crate) fn first_join_tokens(
+    change: &Transition<'_>,
+    records: &[JoinTokenRecord],
+) -> Result<BTreeMap<String, JoinGrant>, Rejection> {
+    let mut tokens = BTreeMap::new();
+    for record in records {
+        if record.expires <= change.now() {
+            continue;
         }
-
-        check_count(tokens.len())?;
-        Ok(tokens)
+        check_token(&record.hash, &record.roles, record.expires, change.now())?;
+        let grant =
+            JoinGrant { roles: record.roles.clone(), expires: record.expires, shown_expires: None, used_by: None };
+        tokens.insert(record.hash.clone(), grant);
     }
+
+    check_count(tokens.len())?;
+    Ok(tokens)
 }
 
 fn is_kept(grant: &JoinGrant, now: Timestamp) -> bool {

@@ -7,7 +7,9 @@ use common::node::{Node, NodeState};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::data::lost::{check_not_restoring, reinstate_data};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::describe;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -46,19 +48,22 @@ impl LogCommand for ReadmitNode {
             let reason = format!("the machine of node {id} has joined again as node {other}");
             return Err(RejectionCode::Invalid.with(reason));
         }
-        change.state.check_not_restoring(id)?;
-        change.check_node_limit()?;
+        check_not_restoring(change.state, id)?;
+        describe::check_node_limit(change)?;
 
-        change.add_node_record(NodeRecord {
-            node: Node { state: NodeState::Active, ..record.node },
-            registered: change.now(),
-            silent: BTreeSet::new(),
-            is_draining: false,
-            is_shutting_down: false,
-            ..record
-        });
+        describe::add_node_record(
+            change,
+            NodeRecord {
+                node: Node { state: NodeState::Active, ..record.node },
+                registered: change.now(),
+                silent: BTreeSet::new(),
+                is_draining: false,
+                is_shutting_down: false,
+                ..record
+            },
+        );
         change.state.removed_nodes.remove(&id);
-        change.reinstate_data(id);
+        reinstate_data(change, id);
         Ok(Outcome::Done)
     }
 }

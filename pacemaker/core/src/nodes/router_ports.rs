@@ -1,17 +1,13 @@
 //! The public ports of the routers, which URLs contain.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
 use common::assignment::RouterReport;
 use common::id::NodeId;
-use common::node::Role;
 use common::protocol::Feature;
 use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
-use super::describe::node_not_found;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::describe::node_not_found;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -59,20 +55,5 @@ impl RecordRouterPorts {
         let tcp_ports = if state.supports(Feature::Isolation) { report.tcp_ports.clone() } else { Vec::new() };
         let is_new = record.router_ports != Some(ports) || record.tcp_ports != tcp_ports;
         (state.supports(Feature::RouterPorts) && is_new).then_some(Self { node, ports, tcp_ports })
-    }
-}
-
-impl State {
-    /// The ports that most routers use; on a tie, the oldest node wins. `configured` applies until a router reports.
-    pub fn router_ports(&self, configured: RouterPorts) -> RouterPorts {
-        let mut votes: BTreeMap<RouterPorts, (usize, Reverse<NodeId>)> = BTreeMap::new();
-        for node in self.nodes_with_role(Role::Router) {
-            if let Some(ports) = node.router_ports {
-                let (count, _) = votes.entry(ports).or_insert((0, Reverse(node.node.id)));
-                *count = count.saturating_add(1);
-            }
-        }
-
-        votes.into_iter().max_by_key(|(_, votes)| *votes).map_or(configured, |(ports, _)| ports)
     }
 }

@@ -1,10 +1,7 @@
 //! Software that a version needs but no node has, and its installation in the audit log.
 
-use common::application::VersionSpec;
 use common::id::NodeId;
-use common::manifest::service::server;
 use common::protocol::Feature;
-use common::software;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -34,23 +31,5 @@ impl LogCommand for RecordInstallation {
 
     fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         Ok(Outcome::Done)
-    }
-}
-
-impl State {
-    /// The one command that installs all missing languages and database servers of a version.
-    pub(super) fn install_command(&self, spec: &VersionSpec) -> Option<String> {
-        let mut plugins: Vec<&str> = spec
-            .runtimes()
-            .filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none())
-            .map(|runtime| runtime.plugin.as_str())
-            .collect();
-        for service in spec.services.iter().filter(|service| !self.offers.contains_key(&service.plugin)) {
-            plugins.extend(server(service.plugin.as_str()).map(|server| server.runtime));
-        }
-
-        let offered = self.runtimes();
-        plugins.retain(|plugin| offered.iter().all(|runtime| runtime.plugin != *plugin));
-        software::add_command(&plugins)
     }
 }

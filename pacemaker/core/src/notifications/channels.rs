@@ -2,21 +2,22 @@
 
 use std::collections::VecDeque;
 
-use common::api::notifications::{ChannelKind, ChannelView};
+use common::api::notifications::ChannelKind;
 use common::id::ChannelId;
-use common::node::Role;
 use common::protocol::Feature;
 use common::rights::UserRole;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
+use crate::lookups::scopes;
+use crate::records::notifications::{Channel, Heartbeat, MailServer, Subscription};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
+use crate::users::rights;
 
 /// Adds a channel. Adding the same channel again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ impl LogCommand for AddChannel {
             return Err(RejectionCode::Invalid.with(reason));
         }
 
-        if state.channel_of(&self.0).is_some() {
+        if channel_of(state, &self.0).is_some() {
             return Ok(Outcome::Done);
         }
 
@@ -50,7 +51,7 @@ impl LogCommand for AddChannel {
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
 
-        change.insert_channel(self.0.clone());
+        insert_channel(change, self.0.clone());
         Ok(Outcome::Done)
     }
 }
@@ -120,96 +121,36 @@ impl LogCommand for SetHeartbeat {
     }
 }
 
-impl State {
-    /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
-    pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
-        let is_running = |role| self.nodes.values().any(|node| node.is_reporting(role));
-        let heartbeat = self.notifications.heartbeat.as_ref()?;
-        (is_running(Role::Router) && is_running(Role::Heart)).then_some(heartbeat)
-    }
-
-    /// Everything about notifications.
-    pub fn notifications(&self) -> &Notifications {
-        &self.notifications
-    }
-
-    /// The channels, except the channels of deleted users, workspaces and applications.
-    pub fn channels(&self) -> impl Iterator<Item = (ChannelId, &Channel)> {
-        self.notifications.channels.keys().filter_map(|id| Some((*id, self.channel(*id)?)))
-    }
-
-    /// A channel, unless its user, workspace or application was deleted.
-    pub fn channel(&self, id: ChannelId) -> Option<&Channel> {
-        let channel = self.notifications.channels.get(&id)?;
-        // A user who was invited later under the same name may be another person.
-        let has_user = channel
-            .subscription
-            .user
-            .as_ref()
-            .is_none_or(|name| self.people.persons.get(name).is_some_and(|user| user.created <= channel.created));
-        (has_user && self.has_scope(channel.subscription.scope)).then_some(channel)
-    }
-
-    /// The channel with this subscription.
-    pub fn channel_of(&self, subscription: &Subscription) -> Option<ChannelId> {
-        self.channels().find(|(_, channel)| channel.subscription == *subscription).map(|(id, _)| id)
-    }
-
-    /// A channel as the API shows it.
-    pub fn channel_view(&self, id: ChannelId) -> Option<ChannelView> {
-        let channel = self.channel(id)?;
-        let (workspace, application) = self.scope_names(channel.subscription.scope);
-        Some(ChannelView {
-            id,
-            kind: channel.subscription.kind,
-            receiver: channel.subscription.receiver.clone(),
-            user: channel.subscription.user.clone(),
-            workspace,
-            application,
-            by: channel.added_by.clone(),
-            waiting: u64::try_from(channel.outbox.len()).unwrap_or(u64::MAX),
-            dropped: channel.dropped,
-            failure: channel.failure.clone(),
-        })
-    }
-
-    /// True if a channel may be told about something in this scope.
-    pub fn concerns(&self, subscription: &Subscription, scope: Scope) -> bool {
-        let may_see = |name| {
-            let grants = self.people.persons.get(name).map(|user| self.grants_of(user));
-            grants.into_iter().flatten().any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, scope))
-        };
-        self.covers(subscription.scope, scope) && subscription.user.as_ref().is_none_or(may_see)
-    }
-
-    /// One sentence for each channel whose messages cannot be delivered.
-    pub fn problems_of_channels(&self) -> Vec<String> {
-        self.channels()
-            .filter(|(_, channel)| channel.subscription.user.is_none())
-            .filter_map(|(id, channel)| {
-                let receiver = &channel.subscription.receiver;
-                let failure = channel.failure.as_ref()?;
-                Some(format!("Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."))
-            })
-            .collect()
-    }
+/// The channel with this subscription.
+pub fn channel_of(state: &State, subscription: &Subscription) -> Option<ChannelId> {
+    state.channels().find(|(_, channel)| channel.subscription == *subscription).map(|(id, _)| id)
 }
 
-impl Transition<'_> {
-    pub(crate) fn insert_channel(&mut self, subscription: Subscription) {
-        let channel = Channel {
-            subscription,
-            created: self.now(),
-            added_by: self.author.clone(),
-            outbox: VecDeque::new(),
-            dropped: 0,
-            failure: None,
-        };
+/// True if a channel may be told about something in this scope.
+pub fn concerns(state: &State, subscription: &Subscription, scope: Scope) -> bool {
+    let may_see = |name| {
+        let grants = state.people.persons.get(name).map(|user| rights::grants_of(state, user));
+        grants
+            .into_iter()
+            .flatten()
+            .any(|grant| grant.role >= UserRole::Viewer && scopes::covers(state, grant.scope, scope))
+    };
+    scopes::covers(state, subscription.scope, scope) && subscription.user.as_ref().is_none_or(may_see)
+}
 
-        let live_channels: Vec<ChannelId> = self.state.channels().map(|(id, _)| id).collect();
-        let notifications = &mut self.state.notifications;
-        notifications.channels.retain(|id, _| live_channels.contains(id));
-        notifications.last_channel = notifications.last_channel.saturating_add(1);
-        notifications.channels.insert(ChannelId(notifications.last_channel), channel);
-    }
+pub(crate) fn insert_channel(change: &mut Transition<'_>, subscription: Subscription) {
+    let channel = Channel {
+        subscription,
+        created: change.now(),
+        added_by: change.author.clone(),
+        outbox: VecDeque::new(),
+        dropped: 0,
+        failure: None,
+    };
+
+    let live_channels: Vec<ChannelId> = change.state.channels().map(|(id, _)| id).collect();
+    let notifications = &mut change.state.notifications;
+    notifications.channels.retain(|id, _| live_channels.contains(id));
+    notifications.last_channel = notifications.last_channel.saturating_add(1);
+    notifications.channels.insert(ChannelId(notifications.last_channel), channel);
 }

@@ -7,9 +7,10 @@ use common::id::ChannelId;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::Alert;
 use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::notifications::alert::Alert;
+use crate::notifications::channels;
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -34,10 +35,10 @@ impl LogCommand for RecordIncidents {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         for cause in &self.over {
-            change.end_incident(cause);
+            end_incident(change, cause);
         }
         for alert in &self.present {
-            change.notify(alert);
+            notify(change, alert);
         }
         Ok(Outcome::Done)
     }
@@ -73,97 +74,94 @@ impl LogCommand for RecordDelivery {
     }
 }
 
-impl State {
-    /// The channels that should be told about a problem, and have not been.
-    pub fn unnotified(&self, alert: &Alert) -> BTreeSet<ChannelId> {
-        let incidents = &self.notifications.incidents;
-        let incident = incidents.get(&alert.notification.cause);
-        if incident.is_none() && incidents.len() >= INCIDENTS_MAX {
-            return BTreeSet::new();
-        }
-
-        // A later event, or an outage after a milder problem, is reported again.
-        let is_covered = |incident: &&Incident| {
-            let has_become_outage = alert.is_outage && !incident.is_outage;
-            incident.event >= alert.event && !has_become_outage
-        };
-        let notified = incident.filter(is_covered).map(|incident| &incident.notified_channels);
-
-        self.channels()
-            .filter(|(id, channel)| {
-                notified.is_none_or(|notified| !notified.contains(id))
-                    && alert.event.is_none_or(|at| at >= channel.created)
-                    && self.concerns(&channel.subscription, alert.place)
-            })
-            .map(|(id, _)| id)
-            .collect()
+/// The channels that should be told about a problem, and have not been.
+pub fn unnotified(state: &State, alert: &Alert) -> BTreeSet<ChannelId> {
+    let incidents = &state.notifications.incidents;
+    let incident = incidents.get(&alert.notification.cause);
+    if incident.is_none() && incidents.len() >= INCIDENTS_MAX {
+        return BTreeSet::new();
     }
+
+    // A later event, or an outage after a milder problem, is reported again.
+    let is_covered = |incident: &&Incident| {
+        let has_become_outage = alert.is_outage && !incident.is_outage;
+        incident.event >= alert.event && !has_become_outage
+    };
+    let notified = incident.filter(is_covered).map(|incident| &incident.notified_channels);
+
+    state
+        .channels()
+        .filter(|(id, channel)| {
+            notified.is_none_or(|notified| !notified.contains(id))
+                && alert.event.is_none_or(|at| at >= channel.created)
+                && channels::concerns(state, &channel.subscription, alert.place)
+        })
+        .map(|(id, _)| id)
+        .collect()
 }
 
-impl Transition<'_> {
-    fn notify(&mut self, alert: &Alert) {
-        let unnotified = self.state.unnotified(alert);
-        if unnotified.is_empty() {
-            return;
-        }
-
-        self.queue(&unnotified, &alert.notification);
-
-        let Notification { cause, title, .. } = &alert.notification;
-        let incidents = &mut self.state.notifications.incidents;
-        let previous = incidents.remove(cause);
-        let is_outage = alert.is_outage || previous.as_ref().is_some_and(|incident| incident.is_outage);
-        let already_notified = previous.map(|incident| incident.notified_channels);
-        let incident = Incident {
-            place: alert.place,
-            title: title.clone(),
-            event: alert.event,
-            is_outage,
-            notified_channels: already_notified.into_iter().flatten().chain(unnotified).collect(),
-        };
-        incidents.insert(cause.clone(), incident);
+fn notify(change: &mut Transition<'_>, alert: &Alert) {
+    let unnotified = unnotified(change.state, alert);
+    if unnotified.is_empty() {
+        return;
     }
 
-    /// Tells the channels that knew of a problem that it is over, unless its application was deleted.
-    fn end_incident(&mut self, cause: &str) {
-        let Some(mut incident) = self.state.notifications.incidents.remove(cause) else {
-            return;
-        };
+    queue(change, &unnotified, &alert.notification);
 
-        let state = &*self.state;
-        incident.notified_channels.retain(|id| {
-            let concerns = |channel: &Channel| state.concerns(&channel.subscription, incident.place);
-            state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
+    let Notification { cause, title, .. } = &alert.notification;
+    let incidents = &mut change.state.notifications.incidents;
+    let previous = incidents.remove(cause);
+    let is_outage = alert.is_outage || previous.as_ref().is_some_and(|incident| incident.is_outage);
+    let already_notified = previous.map(|incident| incident.notified_channels);
+    let incident = Incident {
+        place: alert.place,
+        title: title.clone(),
+        event: alert.event,
+        is_outage,
+        notified_channels: already_notified.into_iter().flatten().chain(unnotified).collect(),
+    };
+    incidents.insert(cause.clone(), incident);
+}
+
+/// Tells the channels that knew of a problem that it is over, unless its application was deleted.
+fn end_incident(change: &mut Transition<'_>, cause: &str) {
+    let Some(mut incident) = change.state.notifications.incidents.remove(cause) else {
+        return;
+    };
+
+    let state = &*change.state;
+    incident.notified_channels.retain(|id| {
+        let concerns = |channel: &Channel| channels::concerns(state, &channel.subscription, incident.place);
+        state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
+    });
+
+    let notification = Notification {
+        cause: cause.to_owned(),
+        is_over: true,
+        title: format!("Resolved: {}", incident.title),
+        text: "This is over.".to_owned(),
+        output: String::new(),
+    };
+    queue(change, &incident.notified_channels, &notification);
+}
+
+fn queue(change: &mut Transition<'_>, channels: &BTreeSet<ChannelId>, notification: &Notification) {
+    let at = change.now();
+    let notifications = &mut change.state.notifications;
+
+    for id in channels {
+        let Some(channel) = notifications.channels.get_mut(id) else {
+            continue;
+        };
+        if channel.outbox.len() >= OUTBOX_MAX {
+            channel.outbox.pop_front();
+            channel.dropped = channel.dropped.saturating_add(1);
+        }
+        notifications.last_delivery = notifications.last_delivery.saturating_add(1);
+        channel.outbox.push_back(Delivery {
+            number: notifications.last_delivery,
+            at,
+            notification: notification.clone(),
         });
-
-        let notification = Notification {
-            cause: cause.to_owned(),
-            is_over: true,
-            title: format!("Resolved: {}", incident.title),
-            text: "This is over.".to_owned(),
-            output: String::new(),
-        };
-        self.queue(&incident.notified_channels, &notification);
-    }
-
-    fn queue(&mut self, channels: &BTreeSet<ChannelId>, notification: &Notification) {
-        let at = self.now();
-        let notifications = &mut self.state.notifications;
-
-        for id in channels {
-            let Some(channel) = notifications.channels.get_mut(id) else {
-                continue;
-            };
-            if channel.outbox.len() >= OUTBOX_MAX {
-                channel.outbox.pop_front();
-                channel.dropped = channel.dropped.saturating_add(1);
-            }
-            notifications.last_delivery = notifications.last_delivery.saturating_add(1);
-            channel.outbox.push_back(Delivery {
-                number: notifications.last_delivery,
-                at,
-                notification: notification.clone(),
-            });
-        }
     }
 }

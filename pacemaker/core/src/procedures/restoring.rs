@@ -13,11 +13,14 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::NewProcedure;
-use crate::data::archives::recovery::OrderRecovery;
-use crate::data::backups::{BackupTask, OrderBackup};
+use crate::data::archives::recovery::{self, OrderRecovery};
+use crate::data::backups::{self, BackupTask, OrderBackup};
 use crate::data::restores::side_copies::CopyBackup;
+use crate::definition::transfer;
+use crate::job_steps::abort::abort_procedure;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::copies;
+use crate::procedures::{NewProcedure, begin_procedure, enter_step, has_last_part_succeeded};
 use crate::records::applications::VersionTarget;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, wait_until};
 use crate::records::procedures::{DataRestore, Progress, RestoreStage, Work};
@@ -74,19 +77,22 @@ impl LogCommand for RestoreData {
         };
         // The first stage begins at once, so that the request itself is refused for a time that the archive lacks. If
         // the source is only busy, the procedure stays pending and tries again.
-        if let Err(rejection) = change.obtain_backup(&mut work)
+        if let Err(rejection) = obtain_backup(change, &mut work)
             && rejection.code != RejectionCode::Busy
         {
             return Err(rejection);
         }
 
-        Ok(change.begin_procedure(NewProcedure {
-            kind: JobKind::Restore,
-            steps: &[StepName::BackUp, StepName::Restore],
-            target,
-            work: Work::Restore(work),
-            last_job,
-        }))
+        Ok(begin_procedure(
+            change,
+            NewProcedure {
+                kind: JobKind::Restore,
+                steps: &[StepName::BackUp, StepName::Restore],
+                target,
+                work: Work::Restore(work),
+                last_job,
+            },
+        ))
     }
 }
 
@@ -97,9 +103,9 @@ impl RestoreData {
         let source = &self.source;
         let application = state.find_application(target.application)?;
 
-        state.check_backed_up(application, &target.service)?;
-        state.check_restorable(application, &target.service)?;
-        state.check_same_kind(application, &target.service, source)?;
+        copies::check_backed_up(state, application, &target.service)?;
+        backups::check_restorable(state, application, &target.service)?;
+        backups::check_same_kind(state, application, &target.service, source)?;
 
         let is_same_service = source == target;
         match &self.copy {
@@ -120,102 +126,98 @@ fn copy_command(service: &ServiceReference, backup: Option<u64>, name: &ServiceN
     CopyBackup { application: service.application, service: service.service.clone(), backup, name: name.clone() }
 }
 
-impl State {
-    /// Fails as busy while a service has an order, such as its nightly backup.
-    fn wait_for_orders(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
-        wait_until(self.backups_of(id, service).is_none_or(|backups| backups.wanted.is_none()))
+/// Fails as busy while a service has an order, such as its nightly backup.
+fn wait_for_orders(state: &State, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
+    wait_until(copies::backups_of(state, id, service).is_none_or(|backups| backups.wanted.is_none()))
+}
+
+/// Aborts the jobs that are about to replace data of an application, because they would overwrite a later restore.
+pub(super) fn abort_restores_into(change: &mut Transition<'_>, id: ApplicationId) {
+    let replaces_data =
+        |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
+    let restores: Vec<JobId> = change
+        .state
+        .procedures
+        .iter()
+        .filter(|(_, procedure)| replaces_data(&procedure.work))
+        .map(|(job, _)| *job)
+        .collect();
+
+    for job in restores {
+        // The abort fails only for a procedure that has already ended.
+        abort_procedure(change, job).unwrap_or(Outcome::Done);
     }
 }
 
-impl Transition<'_> {
-    /// Aborts the jobs that are about to replace data of an application, because they would overwrite a later restore.
-    pub(super) fn abort_restores_into(&mut self, id: ApplicationId) {
-        let replaces_data =
-            |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
-        let restores: Vec<JobId> = self
-            .state
-            .procedures
-            .iter()
-            .filter(|(_, procedure)| replaces_data(&procedure.work))
-            .map(|(job, _)| *job)
-            .collect();
-
-        for job in restores {
-            // The abort fails only for a procedure that has already ended.
-            self.abort_procedure(job).unwrap_or(Outcome::Done);
+/// Begins the next stage of a restore, or ends it. `failure` is the failure of the previous stage, or an abort.
+pub(super) fn advance_restore(
+    change: &mut Transition<'_>,
+    job: JobId,
+    work: &mut DataRestore,
+    failure: Option<JobFailure>,
+) -> Result<Progress, Rejection> {
+    match work.stage {
+        // The data is restored, so the job has succeeded, even if an abort came too late to stop it.
+        RestoreStage::Restoring if has_last_part_succeeded(change.state, job) => {
+            return Ok(Progress::Ended(None));
         }
+        _ if failure.is_some() => return Ok(Progress::Ended(failure)),
+        RestoreStage::Pending => obtain_backup(change, work)?,
+        RestoreStage::BackingUp => order_restore(change, job, work)?,
+        RestoreStage::Restoring => return Ok(Progress::Ended(None)),
+    }
+    Ok(Progress::Continued)
+}
+
+/// Orders the backup from the source: a replay of its archive for an earlier time, or else a new backup.
+fn obtain_backup(change: &mut Transition<'_>, work: &mut DataRestore) -> Result<(), Rejection> {
+    let ServiceReference { application, service } = work.source.clone();
+    if let Some(to) = work.to {
+        // A recovery that another job has ordered cannot be a part of this one.
+        let backups = copies::backups_of(change.state, application, &service);
+        wait_until(backups.is_none_or(|backups| backups.archive.pending_recovery().is_none()))?;
+        OrderRecovery { application, service, to }.apply(change)?;
+    } else {
+        wait_for_orders(change.state, application, &service)?;
+        let task = BackupTask::MakeFor(BackupReason::Clone);
+        OrderBackup::new(application, service, task).apply(change)?;
     }
 
-    /// Begins the next stage of a restore, or ends it. `failure` is the failure of the previous stage, or an abort.
-    pub(super) fn advance_restore(
-        &mut self,
-        job: JobId,
-        work: &mut DataRestore,
-        failure: Option<JobFailure>,
-    ) -> Result<Progress, Rejection> {
-        match work.stage {
-            // The data is restored, so the job has succeeded, even if an abort came too late to stop it.
-            RestoreStage::Restoring if self.state.has_last_part_succeeded(job) => {
-                return Ok(Progress::Ended(None));
-            }
-            _ if failure.is_some() => return Ok(Progress::Ended(failure)),
-            RestoreStage::Pending => self.obtain_backup(work)?,
-            RestoreStage::BackingUp => self.order_restore(job, work)?,
-            RestoreStage::Restoring => return Ok(Progress::Ended(None)),
-        }
-        Ok(Progress::Continued)
+    work.stage = RestoreStage::BackingUp;
+    Ok(())
+}
+
+/// Orders that the obtained backup is loaded into the target, or into a copy next to it.
+fn order_restore(change: &mut Transition<'_>, job: JobId, work: &mut DataRestore) -> Result<(), Rejection> {
+    let source = &work.source;
+    let target = &work.target;
+
+    // The job records its backup, and uses the same one if this stage must wait and is tried again.
+    let recorded_backup = change.state.jobs.get(&job).and_then(|record| record.story.as_ref()?.backup);
+    let backup = recorded_backup.or_else(|| match work.to {
+        Some(to) => recovery::recovered_backup(change.state, source.application, &source.service, to),
+        None => transfer::backup_for(change.state, source.application, &source.service, BackupReason::Clone),
+    });
+    let backup = backup.ok_or_else(|| RejectionCode::Invalid.with("the new backup was deleted"))?;
+    if let Some(record) = change.job(job) {
+        record.story.get_or_insert_default().backup = Some(backup);
     }
 
-    /// Orders the backup from the source: a replay of its archive for an earlier time, or else a new backup.
-    fn obtain_backup(&mut self, work: &mut DataRestore) -> Result<(), Rejection> {
-        let ServiceReference { application, service } = work.source.clone();
-        if let Some(to) = work.to {
-            // A recovery that another job has ordered cannot be a part of this one.
-            let backups = self.state.backups_of(application, &service);
-            wait_until(backups.is_none_or(|backups| backups.archive.pending_recovery().is_none()))?;
-            OrderRecovery { application, service, to }.apply(self)?;
-        } else {
-            self.state.wait_for_orders(application, &service)?;
-            let task = BackupTask::MakeFor(BackupReason::Clone);
-            OrderBackup::new(application, service, task).apply(self)?;
-        }
+    enter_step(change, job, StepName::Restore);
+    wait_for_orders(change.state, target.application, &target.service)?;
 
-        work.stage = RestoreStage::BackingUp;
-        Ok(())
+    if let Some(name) = &work.copy {
+        copy_command(target, Some(backup), name).apply(change)?;
+    } else {
+        let order = OrderBackup {
+            application: target.application,
+            service: target.service.clone(),
+            task: BackupTask::Restore(Some(backup)),
+            belongs_to: (source != target).then(|| source.clone()),
+        };
+        order.apply(change)?;
     }
 
-    /// Orders that the obtained backup is loaded into the target, or into a copy next to it.
-    fn order_restore(&mut self, job: JobId, work: &mut DataRestore) -> Result<(), Rejection> {
-        let source = &work.source;
-        let target = &work.target;
-
-        // The job records its backup, and uses the same one if this stage must wait and is tried again.
-        let recorded_backup = self.state.jobs.get(&job).and_then(|record| record.story.as_ref()?.backup);
-        let backup = recorded_backup.or_else(|| match work.to {
-            Some(to) => self.state.recovered_backup(source.application, &source.service, to),
-            None => self.state.backup_for(source.application, &source.service, BackupReason::Clone),
-        });
-        let backup = backup.ok_or_else(|| RejectionCode::Invalid.with("the new backup was deleted"))?;
-        if let Some(record) = self.job(job) {
-            record.story.get_or_insert_default().backup = Some(backup);
-        }
-
-        self.enter_step(job, StepName::Restore);
-        self.state.wait_for_orders(target.application, &target.service)?;
-
-        if let Some(name) = &work.copy {
-            copy_command(target, Some(backup), name).apply(self)?;
-        } else {
-            let order = OrderBackup {
-                application: target.application,
-                service: target.service.clone(),
-                task: BackupTask::Restore(Some(backup)),
-                belongs_to: (source != target).then(|| source.clone()),
-            };
-            order.apply(self)?;
-        }
-
-        work.stage = RestoreStage::Restoring;
-        Ok(())
-    }
+    work.stage = RestoreStage::Restoring;
+    Ok(())
 }

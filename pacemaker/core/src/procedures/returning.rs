@@ -16,16 +16,27 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::NewProcedure;
-use crate::applications::check_idle;
-use crate::data::archives::recovery::OrderRecovery;
-use crate::definition::stopping::SetStopped;
+use crate::applications::checks::check_idle;
+use crate::data::archives::recovery::{self, OrderRecovery};
+use crate::data::backups;
+use crate::data::backups::sets::restore_set;
+use crate::definition::operations::with_changes;
+use crate::definition::stopping::{self, SetStopped};
+use crate::definition::{returning, transfer};
+use crate::jobs::lifecycle::{self, end_and_undo, target_of};
+use crate::jobs::run::end_runs;
+use crate::jobs::story;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::definitions::definition_of;
+use crate::lookups::{copies, losses};
+use crate::procedures::{NewProcedure, begin_procedure, enter_step, restoring};
+use crate::protection;
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::orders::BackupOrder;
 use crate::records::definitions::Definition;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, wait_until};
 use crate::records::procedures::{Progress, Return, ReturnStage, Work};
+use crate::releases::warm::stop_warm;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -57,15 +68,15 @@ impl LogCommand for ReturnToPoint {
         let mut work = self.plan(change.state, application, change.now())?;
 
         // Nothing can start without its data, so the release cannot be tried first.
-        let is_missing_data = work.restores_data() && change.state.is_missing_data(application);
+        let is_missing_data = restores_data(&work) && losses::is_missing_data(change.state, application);
         let version_before = application.current_or_newest().map(|version| version.number);
         let stopped = is_missing_data.then_some(Stopped::All);
-        change.define_as_point(id, &work, stopped)?;
-        change.stop_other_releases(id);
+        define_as_point(change, id, &work, stopped)?;
+        returning::stop_other_releases(change, id);
 
         let mut steps = vec![StepName::Promote];
-        if work.restores_data() {
-            change.abort_restores_into(id);
+        if restores_data(&work) {
+            restoring::abort_restores_into(change, id);
             steps.push(StepName::Restore);
         }
         if is_missing_data {
@@ -73,15 +84,18 @@ impl LogCommand for ReturnToPoint {
         }
 
         let running_job = change.state.find_application(id)?.job;
-        let new_version = running_job.and_then(|job| change.target_of(job)).map(|(_, version)| version);
+        let new_version = running_job.and_then(|job| target_of(change, job)).map(|(_, version)| version);
         let target = VersionTarget::new(id, new_version.or(version_before).unwrap_or_default());
-        let outcome = change.begin_procedure(NewProcedure {
-            kind: JobKind::Restore,
-            steps: &steps,
-            target,
-            work: Work::Return(Box::new(work)),
-            last_job,
-        });
+        let outcome = begin_procedure(
+            change,
+            NewProcedure {
+                kind: JobKind::Restore,
+                steps: &steps,
+                target,
+                work: Work::Return(Box::new(work)),
+                last_job,
+            },
+        );
 
         if let Outcome::Job { job, .. } = outcome {
             if let Some(record) = change.job(job) {
@@ -100,9 +114,9 @@ impl LogCommand for ReturnToPoint {
 impl ReturnToPoint {
     /// Checks that the return is possible, and works out what it must change.
     fn plan(self, state: &State, application: &Application, now: Timestamp) -> Result<Return, Rejection> {
-        let point = state.find_point(application, self.point, now)?;
-        let before = state.definition_of(application);
-        let wanted = state.definition_at(application, point);
+        let point = protection::find_point(state, application, self.point, now)?;
+        let before = definition_of(state, application);
+        let wanted = returning::definition_at(state, application, point);
         let sources = if self.keeps_data { BTreeMap::new() } else { point.services.clone() };
 
         let has_lost_data = !self.keeps_data && !point.deleted.is_empty();
@@ -114,17 +128,17 @@ impl ReturnToPoint {
         }
 
         for (service, backup) in &sources {
-            state.check_restorable(application, service)?;
+            backups::check_restorable(state, application, service)?;
             if backup.is_some() {
-                state.backup(application.id, service, *backup)?;
+                copies::backup(state, application.id, service, *backup)?;
             }
         }
 
         // The point's release would wait forever for a lost service that the return does not restore.
-        if !sources.is_empty() || state.release_for(application, &wanted)?.is_some() {
+        if !sources.is_empty() || returning::release_for(state, application, &wanted)?.is_some() {
             for service in wanted.code.iter().flat_map(|code| &code.spec.services) {
                 if !sources.contains_key(&service.name) {
-                    state.check_not_lost(application, &service.name)?;
+                    losses::check_not_lost(state, application, &service.name)?;
                 }
             }
         }
@@ -150,46 +164,27 @@ impl ReturnToPoint {
     }
 }
 
-impl State {
-    /// The return that is in progress for an application.
-    pub(crate) fn return_of(&self, application: &Application) -> Option<&Return> {
-        let Work::Return(work) = &self.procedures.get(&application.procedure?)?.work else {
-            return None;
-        };
-        Some(work.as_ref())
-    }
+/// The number of the backup that holds the data of a service that a job has replaced.
+fn replaced_by(state: &State, job: JobId, service: &ServiceName) -> Option<u64> {
+    let job = state.job(job)?;
+    let replaced = copies::backups_of(state, job.application, service)?.kept.iter().rfind(|backup| {
+        let is_replaced_data = backup.expires.is_some() && backup.occasion.is_none() && backup.copy.is_none();
+        backup.at > job.created && is_replaced_data
+    })?;
+    Some(replaced.number)
+}
 
-    /// The definition of an application, without the stop that a return ends by itself.
-    pub(crate) fn lasting_definition(&self, application: &Application) -> Definition {
-        let mut definition = self.definition_of(application);
-        if let Some(work) = self.return_of(application) {
-            definition.stopped = work.wanted.stopped;
-        }
-        definition
+/// Fails if the last release that a job has begun has not become current.
+fn check_released(state: &State, job: JobId) -> Result<(), Rejection> {
+    let parts = state.job(job).into_iter().flat_map(|job| &job.parts);
+    let release = parts.filter_map(|id| state.job(*id)).rfind(|part| part.kind == JobKind::Rollback);
+    if let Some(part) = release
+        && part.state != JobState::Succeeded
+    {
+        return Err(RejectionCode::VersionState
+            .with(format!("the release of the point has not become current: `pm why job:{}` says why", part.id)));
     }
-
-    /// The number of the backup that holds the data of a service that a job has replaced.
-    fn replaced_by(&self, job: JobId, service: &ServiceName) -> Option<u64> {
-        let job = self.job(job)?;
-        let replaced = self.backups_of(job.application, service)?.kept.iter().rfind(|backup| {
-            let is_replaced_data = backup.expires.is_some() && backup.occasion.is_none() && backup.copy.is_none();
-            backup.at > job.created && is_replaced_data
-        })?;
-        Some(replaced.number)
-    }
-
-    /// Fails if the last release that a job has begun has not become current.
-    fn check_released(&self, job: JobId) -> Result<(), Rejection> {
-        let parts = self.job(job).into_iter().flat_map(|job| &job.parts);
-        let release = parts.filter_map(|id| self.job(*id)).rfind(|part| part.kind == JobKind::Rollback);
-        if let Some(part) = release
-            && part.state != JobState::Succeeded
-        {
-            return Err(RejectionCode::VersionState
-                .with(format!("the release of the point has not become current: `pm why job:{}` says why", part.id)));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// True if an instance did not start. The promotion counts too, because exclusive types start during it.
@@ -201,177 +196,191 @@ const fn is_failed_start(failure: &JobFailure) -> bool {
         )
 }
 
-impl Transition<'_> {
-    /// Begins the next stage of a return, or ends it. `failure` is the failure of the previous stage, or an abort.
-    pub(super) fn advance_return(
-        &mut self,
-        job: JobId,
-        work: &mut Return,
-        failure: Option<JobFailure>,
-    ) -> Result<Progress, Rejection> {
-        let Some((id, _)) = self.target_of(job).filter(|(id, _)| self.state.applications.contains_key(id)) else {
-            return Ok(Progress::Ended(failure));
-        };
+/// Begins the next stage of a return, or ends it. `failure` is the failure of the previous stage, or an abort.
+pub(super) fn advance_return(
+    change: &mut Transition<'_>,
+    job: JobId,
+    work: &mut Return,
+    failure: Option<JobFailure>,
+) -> Result<Progress, Rejection> {
+    let Some((id, _)) = target_of(change, job).filter(|(id, _)| change.state.applications.contains_key(id)) else {
+        return Ok(Progress::Ended(failure));
+    };
 
-        match (work.stage, failure) {
-            (ReturnStage::Defining, Some(failure)) if is_failed_start(&failure) && work.restores_data() => {
-                work.stage = ReturnStage::DefiningStopped;
-                let text = format!(
-                    "the earlier release did not start on the present data, so the application is stopped until that \
-                     is restored: {}",
-                    failure.message
-                );
-                self.add_notice(job, &text);
-                self.adopt_changes(id, work)?;
-                self.define_as_point(id, work, Some(Stopped::All))?;
-            }
-            (ReturnStage::Defining | ReturnStage::DefiningStopped, None) => {
-                work.stage = ReturnStage::Recovering;
-            }
-            (ReturnStage::Recovering, None) if !work.restores_data() => {
-                work.stage = ReturnStage::Restoring;
-            }
-            (ReturnStage::Recovering, None) => self.restore_point(job, id, work)?,
-            (ReturnStage::Restoring, None) => self.restore_running_state(job, id, work)?,
-            (ReturnStage::Starting, None) => return Ok(Progress::Ended(None)),
-            (ReturnStage::Restoring | ReturnStage::Starting, Some(failure)) => {
-                wait_until(self.state.find_application(id)?.orders().next().is_none())?;
-                work.stage = ReturnStage::RevertingData;
-                work.cause = Some(failure);
-                let replaced: BTreeMap<_, _> = work
-                    .sources
-                    .keys()
-                    .filter_map(|service| Some((service.clone(), self.state.replaced_by(job, service)?)))
-                    .collect();
-                self.restore_together(id, &replaced)?;
-            }
-            (ReturnStage::Defining | ReturnStage::DefiningStopped | ReturnStage::Recovering, failure) => {
-                work.stage = ReturnStage::RevertingData;
-                work.cause = failure;
-            }
-            (ReturnStage::RevertingData, failure) => {
-                work.add_to_cause(failure);
-                self.revert_definition(id, work)?;
-            }
-            (ReturnStage::Reverting, failure) => {
-                work.add_to_cause(failure);
-                // The return's own stop ends, even if the earlier release could not come back.
-                self.set_stopped(id, work.before.stopped);
-                return Ok(Progress::Ended(work.cause.take()));
-            }
+    match (work.stage, failure) {
+        (ReturnStage::Defining, Some(failure)) if is_failed_start(&failure) && restores_data(work) => {
+            work.stage = ReturnStage::DefiningStopped;
+            let text = format!(
+                "the earlier release did not start on the present data, so the application is stopped until that \
+                 is restored: {}",
+                failure.message
+            );
+            story::add_notice(change, job, &text);
+            adopt_changes(change, id, work)?;
+            define_as_point(change, id, work, Some(Stopped::All))?;
         }
-
-        Ok(Progress::Continued)
+        (ReturnStage::Defining | ReturnStage::DefiningStopped, None) => {
+            work.stage = ReturnStage::Recovering;
+        }
+        (ReturnStage::Recovering, None) if !restores_data(work) => {
+            work.stage = ReturnStage::Restoring;
+        }
+        (ReturnStage::Recovering, None) => restore_point(change, job, id, work)?,
+        (ReturnStage::Restoring, None) => restore_running_state(change, job, id, work)?,
+        (ReturnStage::Starting, None) => return Ok(Progress::Ended(None)),
+        (ReturnStage::Restoring | ReturnStage::Starting, Some(failure)) => {
+            wait_until(change.state.find_application(id)?.orders().next().is_none())?;
+            work.stage = ReturnStage::RevertingData;
+            work.cause = Some(failure);
+            let replaced: BTreeMap<_, _> = work
+                .sources
+                .keys()
+                .filter_map(|service| Some((service.clone(), replaced_by(change.state, job, service)?)))
+                .collect();
+            restore_together(change, id, &replaced)?;
+        }
+        (ReturnStage::Defining | ReturnStage::DefiningStopped | ReturnStage::Recovering, failure) => {
+            work.stage = ReturnStage::RevertingData;
+            work.cause = failure;
+        }
+        (ReturnStage::RevertingData, failure) => {
+            add_to_cause(work, failure);
+            revert_definition(change, id, work)?;
+        }
+        (ReturnStage::Reverting, failure) => {
+            add_to_cause(work, failure);
+            // The return's own stop ends, even if the earlier release could not come back.
+            stopping::set_stopped(change, id, work.before.stopped);
+            return Ok(Progress::Ended(work.cause.take()));
+        }
     }
 
-    /// Gives an application the definition of the point. If it is stopped, it stays so until the data is back.
-    fn define_as_point(&mut self, id: ApplicationId, work: &Return, stopped: Option<Stopped>) -> Result<(), Rejection> {
-        let wanted =
-            Definition { stopped: stopped.or(work.before.stopped).or(work.wanted.stopped), ..work.wanted.clone() };
-        self.reinstate(id, &wanted, &work.wanted_lenders, format!("returned to point {}", work.point))
-    }
-
-    /// Gives both definitions of a return the rules that users have changed since it began, such as a new password.
-    fn adopt_changes(&self, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
-        let present = self.state.definition_of(self.state.find_application(id)?);
-        work.before = work.before.clone().with_changes(&work.wanted, present.clone());
-        work.wanted = work.wanted.clone().with_changes(&work.wanted, present);
-        Ok(())
-    }
-
-    /// Replays one archive after the other, and then restores all backups.
-    fn restore_point(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
-        self.enter_step(job, StepName::Restore);
-        if self.state.find_application(id)?.warm.is_some() {
-            self.stop_warm(id);
-        }
-
-        let mut backups = BTreeMap::new();
-        for (service, backup) in &mut work.sources {
-            *backup = backup.or_else(|| self.state.recovered_backup(id, service, work.at));
-            let Some(number) = *backup else {
-                let order = OrderRecovery { application: id, service: service.clone(), to: work.at };
-                order.apply(self)?;
-                return wait_until(false);
-            };
-            backups.insert(service.clone(), number);
-        }
-
-        let application = self.state.find_application(id)?;
-        let has_no_orders = application.orders().next().is_none();
-        let mut other_versions =
-            application.versions.values().filter(|version| application.current != Some(version.number));
-        wait_until(has_no_orders && other_versions.all(|version| self.state.has_no_writers(version)))?;
-
-        self.restore_together(id, &backups)?;
-        // A command that was started after the point would write to the restored data.
-        self.end_runs(id);
-        work.stage = ReturnStage::Restoring;
-        Ok(())
-    }
-
-    /// Restores backups as a set: no service's data is replaced until all backups are loaded.
-    fn restore_together(&mut self, id: ApplicationId, backups: &BTreeMap<ServiceName, u64>) -> Result<(), Rejection> {
-        let set = Some(BackupSet { number: 0, size: backups.len(), is_for_cluster: false });
-        let mut orders = Vec::new();
-        for (service, number) in backups {
-            let backup = self.state.backup(id, service, Some(*number))?;
-            orders.push((service.clone(), BackupOrder { set, ..BackupOrder::restore(backup) }));
-        }
-        self.restore_set(id, orders)
-    }
-
-    /// Starts or stops the application, depending on whether it was running at the point.
-    fn restore_running_state(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
-        let application = self.state.find_application(id)?;
-        wait_until(application.job.is_none())?;
-        self.state.check_released(job)?;
-
-        // With a database on a new server, the application can start only in the release that follows this job.
-        let must_start = application.stopped.is_some() && work.wanted.stopped.is_none() && !application.needs_release;
-        let current = application.current;
-
-        work.stage = ReturnStage::Starting;
-        if let Some(version) = current {
-            self.retarget(job, version);
-        }
-
-        if must_start {
-            self.enter_step(job, StepName::Start);
-            SetStopped { application: id, is_stopped: false }.apply(self)?;
-        }
-        self.set_stopped(id, work.wanted.stopped);
-        Ok(())
-    }
-
-    fn revert_definition(&mut self, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
-        self.adopt_changes(id, work)?;
-        // A release that waits for missing data would never start.
-        if let Some(job) = self.state.find_application(id)?.job {
-            self.end_and_undo(job, None);
-        }
-
-        work.stage = ReturnStage::Reverting;
-        let summary = format!("went back after the return to point {} had failed", work.point);
-        self.reinstate(id, &work.before, &work.lenders_before, summary)
-    }
+    Ok(Progress::Continued)
 }
 
-impl Return {
-    /// True if the return replaces the data of at least one service.
-    pub(crate) fn restores_data(&self) -> bool {
-        !self.sources.is_empty()
+/// Gives an application the definition of the point. If it is stopped, it stays so until the data is back.
+fn define_as_point(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    work: &Return,
+    stopped: Option<Stopped>,
+) -> Result<(), Rejection> {
+    let wanted = Definition { stopped: stopped.or(work.before.stopped).or(work.wanted.stopped), ..work.wanted.clone() };
+    returning::reinstate(change, id, &wanted, &work.wanted_lenders, format!("returned to point {}", work.point))
+}
+
+/// Gives both definitions of a return the rules that users have changed since it began, such as a new password.
+fn adopt_changes(change: &Transition<'_>, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
+    let present = definition_of(change.state, change.state.find_application(id)?);
+    work.before = with_changes(work.before.clone(), &work.wanted, present.clone());
+    work.wanted = with_changes(work.wanted.clone(), &work.wanted, present);
+    Ok(())
+}
+
+/// Replays one archive after the other, and then restores all backups.
+fn restore_point(
+    change: &mut Transition<'_>,
+    job: JobId,
+    id: ApplicationId,
+    work: &mut Return,
+) -> Result<(), Rejection> {
+    enter_step(change, job, StepName::Restore);
+    if change.state.find_application(id)?.warm.is_some() {
+        stop_warm(change, id);
     }
 
-    /// Appends a failure on the way back to the failure that made the return go back.
-    fn add_to_cause(&mut self, failure: Option<JobFailure>) {
-        // An abort is the cause itself, not a second failure.
-        if let Some(failure) = failure
-            && failure.code != "aborted"
-            && let Some(cause) = &mut self.cause
-        {
-            cause.message =
-                format!("{}. Going back has failed too: {}", cause.message.trim_end_matches('.'), failure.message);
-        }
+    let mut backups = BTreeMap::new();
+    for (service, backup) in &mut work.sources {
+        *backup = backup.or_else(|| recovery::recovered_backup(change.state, id, service, work.at));
+        let Some(number) = *backup else {
+            let order = OrderRecovery { application: id, service: service.clone(), to: work.at };
+            order.apply(change)?;
+            return wait_until(false);
+        };
+        backups.insert(service.clone(), number);
+    }
+
+    let application = change.state.find_application(id)?;
+    let has_no_orders = application.orders().next().is_none();
+    let mut other_versions =
+        application.versions.values().filter(|version| application.current != Some(version.number));
+    wait_until(has_no_orders && other_versions.all(|version| transfer::has_no_writers(change.state, version)))?;
+
+    restore_together(change, id, &backups)?;
+    // A command that was started after the point would write to the restored data.
+    end_runs(change, id);
+    work.stage = ReturnStage::Restoring;
+    Ok(())
+}
+
+/// Restores backups as a set: no service's data is replaced until all backups are loaded.
+fn restore_together(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    backups: &BTreeMap<ServiceName, u64>,
+) -> Result<(), Rejection> {
+    let set = Some(BackupSet { number: 0, size: backups.len(), is_for_cluster: false });
+    let mut orders = Vec::new();
+    for (service, number) in backups {
+        let backup = copies::backup(change.state, id, service, Some(*number))?;
+        orders.push((service.clone(), BackupOrder { set, ..BackupOrder::restore(backup) }));
+    }
+    restore_set(change, id, orders)
+}
+
+/// Starts or stops the application, depending on whether it was running at the point.
+fn restore_running_state(
+    change: &mut Transition<'_>,
+    job: JobId,
+    id: ApplicationId,
+    work: &mut Return,
+) -> Result<(), Rejection> {
+    let application = change.state.find_application(id)?;
+    wait_until(application.job.is_none())?;
+    check_released(change.state, job)?;
+
+    // With a database on a new server, the application can start only in the release that follows this job.
+    let must_start = application.stopped.is_some() && work.wanted.stopped.is_none() && !application.needs_release;
+    let current = application.current;
+
+    work.stage = ReturnStage::Starting;
+    if let Some(version) = current {
+        lifecycle::retarget(change, job, version);
+    }
+
+    if must_start {
+        enter_step(change, job, StepName::Start);
+        SetStopped { application: id, is_stopped: false }.apply(change)?;
+    }
+    stopping::set_stopped(change, id, work.wanted.stopped);
+    Ok(())
+}
+
+fn revert_definition(change: &mut Transition<'_>, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
+    adopt_changes(change, id, work)?;
+    // A release that waits for missing data would never start.
+    if let Some(job) = change.state.find_application(id)?.job {
+        end_and_undo(change, job, None);
+    }
+
+    work.stage = ReturnStage::Reverting;
+    let summary = format!("went back after the return to point {} had failed", work.point);
+    returning::reinstate(change, id, &work.before, &work.lenders_before, summary)
+}
+
+/// True if the return replaces the data of at least one service.
+pub fn restores_data(returning: &Return) -> bool {
+    !returning.sources.is_empty()
+}
+
+/// Appends a failure on the way back to the failure that made the return go back.
+fn add_to_cause(returning: &mut Return, failure: Option<JobFailure>) {
+    // An abort is the cause itself, not a second failure.
+    if let Some(failure) = failure
+        && failure.code != "aborted"
+        && let Some(cause) = &mut returning.cause
+    {
+        cause.message =
+            format!("{}. Going back has failed too: {}", cause.message.trim_end_matches('.'), failure.message);
     }
 }

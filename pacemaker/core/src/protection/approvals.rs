@@ -6,11 +6,11 @@
 use common::digest::Digest;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
-use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::APPROVAL_REQUESTS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::protection::is_approver;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::protection::ApprovalRequest;
 use crate::state::State;
@@ -61,7 +61,7 @@ impl LogCommand for AskApproval {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let number = change.index().0;
-        if change.state.open_request(&self.request.fingerprint, now).is_some() {
+        if open_request(change.state, &self.request.fingerprint, now).is_some() {
             return Ok(Outcome::Done);
         }
 
@@ -100,10 +100,10 @@ impl LogCommand for DecideApproval {
         };
 
         let (name, _) = login.authenticate(change.state, now)?;
-        if !change.state.is_approver(&name) || matches!(login.proof, Proof::Invitation(_)) {
+        if !is_approver(change.state, &name) || matches!(login.proof, Proof::Invitation(_)) {
             return Err(RejectionCode::Invalid.with(format!("`{name}` is not an approver")));
         }
-        if !change.state.open_requests(now).any(has_number) {
+        if !open_requests(change.state, now).any(has_number) {
             return Err(stale("this request has expired, or was rejected or carried out"));
         }
 
@@ -127,7 +127,7 @@ impl LogCommand for UseApproval {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let requests = &mut change.state.approvals.requests;
-        let Some(request) = requests.iter_mut().find(|request| request.allows(self, now)) else {
+        let Some(request) = requests.iter_mut().find(|request| allows(request, self, now)) else {
             return Err(stale("the request is not approved"));
         };
 
@@ -136,43 +136,21 @@ impl LogCommand for UseApproval {
     }
 }
 
-impl ApprovalRequest {
-    fn allows(&self, repetition: &UseApproval, now: Timestamp) -> bool {
-        self.fingerprint == repetition.fingerprint
-            && self.view.approved_by.is_some()
-            && now < self.view.expires
-            && self.used_by.as_ref().is_none_or(|key| *key == repetition.key)
-    }
+pub fn allows(request: &ApprovalRequest, repetition: &UseApproval, now: Timestamp) -> bool {
+    request.fingerprint == repetition.fingerprint
+        && request.view.approved_by.is_some()
+        && now < request.view.expires
+        && request.used_by.as_ref().is_none_or(|key| *key == repetition.key)
 }
 
-impl State {
-    /// The requests that wait for an approver, or for their repetition.
-    pub fn open_requests(&self, now: Timestamp) -> impl Iterator<Item = &ApprovalRequest> {
-        self.approvals.requests.iter().filter(move |request| {
-            request.used_by.is_none() && now < request.view.expires && self.has_scope(request.scope)
-        })
-    }
+/// The requests that wait for an approver, or for their repetition.
+pub fn open_requests(state: &State, now: Timestamp) -> impl Iterator<Item = &ApprovalRequest> {
+    state.approvals.requests.iter().filter(move |request| {
+        request.used_by.is_none() && now < request.view.expires && state.has_scope(request.scope)
+    })
+}
 
-    /// True if an open request would make this user an approver.
-    pub fn is_proposed_approver(&self, user: &UserName, now: Timestamp) -> bool {
-        // Older pacemakers stored only the text, in words that never change.
-        let names_user = |detail: &String| {
-            detail.strip_prefix("approvers: ").is_some_and(|name| name.parse().ok().as_ref() == Some(user))
-        };
-
-        self.open_requests(now).any(|request| match &request.proposed_approvers {
-            Some(users) => users.contains(user),
-            None => request.view.details.iter().any(names_user),
-        })
-    }
-
-    /// The open request with this digest.
-    pub fn open_request(&self, fingerprint: &Digest, now: Timestamp) -> Option<&ApprovalRequest> {
-        self.open_requests(now).find(|request| request.fingerprint == *fingerprint)
-    }
-
-    /// True if this repetition of a request may be carried out.
-    pub fn is_approved(&self, repetition: &UseApproval, now: Timestamp) -> bool {
-        self.approvals.requests.iter().any(|request| request.allows(repetition, now))
-    }
+/// The open request with this digest.
+pub fn open_request<'a>(state: &'a State, fingerprint: &Digest, now: Timestamp) -> Option<&'a ApprovalRequest> {
+    open_requests(state, now).find(|request| request.fingerprint == *fingerprint)
 }

@@ -5,14 +5,15 @@
 use std::collections::BTreeMap;
 
 use common::api::protection::ReturnPoint;
-use common::id::{ApplicationId, ServiceName, VersionNumber};
+use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
-use common::time::{Span, Timestamp};
+use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::plan::PointPlan;
 use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, RECENT_BACKUP};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::protection::plan::{PointPlan, plan_data};
+use crate::protection::points::back_up_for_point;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -23,7 +24,6 @@ use crate::transition::Transition;
 const MARKS_MAX: usize = 200;
 /// The maximum number of operations that one point lists.
 const OPERATIONS_LISTED: usize = 10;
-const DAY: Span = Span::seconds(24 * 3_600);
 
 /// Records a point of protocol version 5, or else orders the backups that it lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,16 +44,16 @@ impl LogCommand for MarkPoint {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.application;
         let now = change.now();
-        let plan = change.state.plan_mark(id, now);
+        let plan = plan_mark(change.state, id, now);
 
         match &self.before {
             Some(before) if plan.gaps.is_empty() && plan.is_ready() => {
                 if let Some(application) = change.application(id) {
-                    application.add_mark(now, plan.services, before);
+                    add_mark(application, now, plan.services, before);
                 }
             }
             None if plan.gaps.is_empty() && !plan.to_back_up.is_empty() => {
-                change.back_up_for_point(id, &plan.to_back_up);
+                back_up_for_point(change, id, &plan.to_back_up);
             }
             Some(_) | None => return Err(stale("the backups have changed in the meantime")),
         }
@@ -62,62 +62,50 @@ impl LogCommand for MarkPoint {
     }
 }
 
-impl State {
-    /// The point that [`MarkPoint`] would make now. If the plan has a gap, the command makes no point.
-    pub fn plan_mark(&self, id: ApplicationId, now: Timestamp) -> PointPlan {
-        let Some(application) = self.applications.get(&id) else {
-            return PointPlan::default();
-        };
+/// The point that [`MarkPoint`] would make now. If the plan has a gap, the command makes no point.
+pub fn plan_mark(state: &State, id: ApplicationId, now: Timestamp) -> PointPlan {
+    let Some(application) = state.applications.get(&id) else {
+        return PointPlan::default();
+    };
 
-        let mut plan = self.plan_data(application, None, now);
-        for gap in &mut plan.gaps {
-            gap.service = None;
-        }
-        plan
+    let mut plan = plan_data(state, application, None, now);
+    for gap in &mut plan.gaps {
+        gap.service = None;
     }
+    plan
 }
 
-impl Application {
-    fn add_mark(&mut self, at: Timestamp, services: BTreeMap<ServiceName, Option<u64>>, before: &str) {
-        let Some(protection) = &mut self.protection else {
-            return;
-        };
+fn add_mark(application: &mut Application, at: Timestamp, services: BTreeMap<ServiceName, Option<u64>>, before: &str) {
+    let Some(protection) = &mut application.protection else {
+        return;
+    };
 
-        let number = protection.next_number();
-        let points = &mut protection.points;
-        points.retain(|point| at.since(point.at) <= PROTECTED_PERIOD);
+    let number = protection.next_number();
+    let points = &mut protection.points;
+    points.retain(|point| at.since(point.at) <= PROTECTED_PERIOD);
 
-        let before = truncate(before, 2 * NAME_MAX_CHARACTERS);
-        let is_full = points.len() >= MARKS_MAX;
-        // Without an archive or a new release, another point would restore the same state as the last one.
-        let is_redundant = |last: &ReturnPoint| {
-            last.release == self.current && services.values().all(Option::is_some) && at.since(last.at) < RECENT_BACKUP
-        };
+    let before = truncate(before, 2 * NAME_MAX_CHARACTERS);
+    let is_full = points.len() >= MARKS_MAX;
+    // Without an archive or a new release, another point would restore the same state as the last one.
+    let is_redundant = |last: &ReturnPoint| {
+        last.release == application.current
+            && services.values().all(Option::is_some)
+            && at.since(last.at) < RECENT_BACKUP
+    };
 
-        match points.last_mut() {
-            Some(last) if last.services == services && (is_full || is_redundant(last)) => {
-                last.before.push(before);
-                last.before.dedup();
-                last.before.truncate(OPERATIONS_LISTED);
-            }
-            Some(_) | None => points.push(ReturnPoint {
-                number,
-                at,
-                release: self.current,
-                services,
-                before: vec![before],
-                ..ReturnPoint::default()
-            }),
+    match points.last_mut() {
+        Some(last) if last.services == services && (is_full || is_redundant(last)) => {
+            last.before.push(before);
+            last.before.dedup();
+            last.before.truncate(OPERATIONS_LISTED);
         }
-    }
-
-    /// True for the release of a day's first point, if that point has no definition of its own.
-    pub(crate) fn is_kept_for_point(&self, release: VersionNumber) -> bool {
-        let day = |point: &ReturnPoint| point.at.0.checked_div(DAY.0);
-        self.protection
-            .iter()
-            .flat_map(|protection| protection.points.chunk_by(|earlier, later| day(earlier) == day(later)))
-            .filter_map(<[ReturnPoint]>::first)
-            .any(|first| first.release == Some(release) && !first.has_definition)
+        Some(_) | None => points.push(ReturnPoint {
+            number,
+            at,
+            release: application.current,
+            services,
+            before: vec![before],
+            ..ReturnPoint::default()
+        }),
     }
 }

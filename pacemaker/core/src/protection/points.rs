@@ -9,10 +9,12 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::plan::{PointDepth, PointPlan, PointRequest};
+use crate::data::backups;
 use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, WAITING_REQUESTS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::Application;
+use crate::lookups::copies;
+use crate::lookups::definitions::lasting_definition;
+use crate::protection::plan::{PointDepth, PointPlan, PointRequest, plan_point, services_without_backups};
 use crate::records::backups::POINT_AUTHOR;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -38,7 +40,7 @@ impl LogCommand for MakePoint {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let plan = change.state.plan_point(&self.request, change.now());
+        let plan = plan_point(change.state, &self.request, change.now());
         match &self.before {
             Some(before) if plan.is_ready() && plan.is_possible() => {
                 self.add_point(change, plan, before)?;
@@ -46,7 +48,7 @@ impl LogCommand for MakePoint {
             Some(_) => return Err(stale("the backups have changed in the meantime")),
             None => {
                 self.note_waiting(change);
-                change.back_up_for_point(self.request.application, &plan.to_back_up);
+                back_up_for_point(change, self.request.application, &plan.to_back_up);
             }
         }
 
@@ -76,10 +78,12 @@ impl MakePoint {
         let at = change.now();
         let application = state.find_application(id)?;
 
-        let definition = OwnedDefinition::new(state.lasting_definition(application), application.borrowed.clone());
-        let uncovered = state.services_without_backups(application);
-        let backups =
-            plan.services.iter().filter_map(|(service, number)| state.backup(id, service, Some((*number)?)).ok());
+        let definition = OwnedDefinition::new(lasting_definition(state, application), application.borrowed.clone());
+        let uncovered = services_without_backups(state, application);
+        let backups = plan
+            .services
+            .iter()
+            .filter_map(|(service, number)| copies::backup(state, id, service, Some((*number)?)).ok());
 
         let point = ReturnPoint {
             at,
@@ -114,49 +118,34 @@ impl MakePoint {
     }
 }
 
-impl Transition<'_> {
-    pub(super) fn back_up_for_point(&mut self, id: ApplicationId, services: &[ServiceName]) {
-        self.author = Some(POINT_AUTHOR.to_owned());
-        for service in services {
-            self.submit_order(id, service, BackupOrder::backup(0));
-        }
-    }
-
-    /// Drops the points that are older than a week, with the definitions and packages that only they have.
-    pub(crate) fn expire_points(&mut self, id: ApplicationId) {
-        if !self.state.supports(Feature::WholePoints) {
-            return;
-        }
-
-        let now = self.now();
-        let application = self.state.applications.get_mut(&id);
-        let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
-            return;
-        };
-
-        protection.last = protection.next_number().saturating_sub(1);
-        protection.points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
-        let Some(oldest) = protection.points.first().map(|point| point.number) else {
-            protection.definitions.clear();
-            return;
-        };
-
-        // The oldest point may use the definition that an expired point has stored.
-        if let Some((&needed, _)) = protection.definitions.range(..=oldest).next_back() {
-            protection.definitions.retain(|number, _| *number >= needed);
-        }
+pub(super) fn back_up_for_point(change: &mut Transition<'_>, id: ApplicationId, services: &[ServiceName]) {
+    change.author = Some(POINT_AUTHOR.to_owned());
+    for service in services {
+        backups::submit_order(change, id, service, BackupOrder::backup(0));
     }
 }
 
-impl Application {
-    /// Removes a service from the points whose backup or archive is being deleted. A later service with its name has
-    /// another archive, and uses the same numbers for other backups.
-    pub(crate) fn remove_from_points(&mut self, service: &ServiceName, is_deleted: impl Fn(Option<u64>) -> bool) {
-        for point in self.protection.iter_mut().flat_map(|protection| &mut protection.points) {
-            if point.services.get(service).copied().is_some_and(&is_deleted) {
-                point.services.remove(service);
-                point.deleted.insert(service.clone());
-            }
-        }
+/// Drops the points that are older than a week, with the definitions and packages that only they have.
+pub(crate) fn expire_points(change: &mut Transition<'_>, id: ApplicationId) {
+    if !change.state.supports(Feature::WholePoints) {
+        return;
+    }
+
+    let now = change.now();
+    let application = change.state.applications.get_mut(&id);
+    let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
+        return;
+    };
+
+    protection.last = protection.next_number().saturating_sub(1);
+    protection.points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
+    let Some(oldest) = protection.points.first().map(|point| point.number) else {
+        protection.definitions.clear();
+        return;
+    };
+
+    // The oldest point may use the definition that an expired point has stored.
+    if let Some((&needed, _)) = protection.definitions.range(..=oldest).next_back() {
+        protection.definitions.retain(|number, _| *number >= needed);
     }
 }

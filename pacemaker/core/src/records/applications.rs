@@ -1,5 +1,7 @@
 //! The records of an application and its versions.
 
+pub mod queries;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
@@ -25,20 +27,18 @@ use common::settings::{Settings, VariableName};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::backups::LastSet;
-use super::definitions::{Definition, Previews};
-use super::health::{PageCheck, ReleaseWatch};
-use super::settings::{Imported, Sealed};
-use crate::records::backups::Backups;
 use crate::records::backups::orders::BackupOrder;
+use crate::records::backups::{Backups, LastSet};
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
+use crate::records::definitions::{Definition, Previews};
+use crate::records::health::{PageCheck, ReleaseWatch};
 use crate::records::protection::Protection;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
 use crate::records::services::{Rotation, ServiceReference};
-use crate::records::settings::Value;
+use crate::records::settings::{Imported, Sealed, Value};
 use crate::records::updates::Update;
 use crate::records::upgrades::{OldServerData, Upgrade};
 
@@ -358,12 +358,12 @@ impl Application {
     }
 
     /// One of the application's points to return to.
-    pub(crate) fn point(&self, number: u64) -> Option<&ReturnPoint> {
+    pub fn point(&self, number: u64) -> Option<&ReturnPoint> {
         self.protection.as_ref()?.points.iter().find(|point| point.number == number)
     }
 
     /// The definition that one of the application's points owns.
-    pub(crate) fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
+    pub fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
         let protection = self.protection.as_ref()?;
         let stored = protection.definition_at(point.number)?;
         point.has_definition.then_some(&stored.definition)
@@ -375,12 +375,12 @@ impl Application {
     }
 
     /// The order that is copying its files to another node.
-    pub(crate) fn outgoing_move(&self) -> Option<&BackupOrder> {
+    pub fn outgoing_move(&self) -> Option<&BackupOrder> {
         self.orders().find(|order| order.moves().is_some_and(|moves| !moves.has_arrived))
     }
 
     /// Creates an application without any version.
-    pub(crate) fn new(counters: &Counters, workspace: WorkspaceId, name: ApplicationName) -> Self {
+    pub fn new(counters: &Counters, workspace: WorkspaceId, name: ApplicationName) -> Self {
         Self {
             id: ApplicationId(counters.application.saturating_add(1)),
             workspace,
@@ -457,7 +457,7 @@ impl Application {
     }
 
     /// The contents of its backups and archived logs.
-    pub(crate) fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
+    pub fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
         self.backups
             .values()
             .flat_map(|backups| backups.kept.iter().chain(backups.archive.files()))
@@ -470,12 +470,12 @@ impl Application {
     }
 
     /// The services that the current version uses.
-    pub(crate) fn current_services(&self) -> impl Iterator<Item = &ServiceSpec> {
+    pub fn current_services(&self) -> impl Iterator<Item = &ServiceSpec> {
         self.current_version().into_iter().flat_map(|version| &version.spec.services)
     }
 
     /// The instance types of the current version.
-    pub(crate) fn current_types(&self) -> impl Iterator<Item = &InstanceTypeSpec> {
+    pub fn current_types(&self) -> impl Iterator<Item = &InstanceTypeSpec> {
         self.current_version().into_iter().flat_map(Version::types)
     }
 
@@ -507,23 +507,23 @@ impl Version {
     }
 
     /// True for a new release that only replaces the processes.
-    pub(crate) fn is_restart(&self) -> bool {
+    pub fn is_restart(&self) -> bool {
         self.is_untried && self.repeats.is_some() && self.change.is_none()
     }
 
     /// The version's own packages, and its toolchains.
-    pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+    pub fn packages(&self) -> impl Iterator<Item = &PackageReference> {
         let toolchains = self.spec.toolchains().map(|toolchain| &toolchain.package);
         self.own_packages().chain(toolchains)
     }
 
     /// The version's source and its built package, which may be the same.
-    pub(crate) fn own_packages(&self) -> impl Iterator<Item = &PackageReference> {
+    pub fn own_packages(&self) -> impl Iterator<Item = &PackageReference> {
         std::iter::once(&self.source).chain(&self.package).filter(|package| !package.is_empty())
     }
 
     /// True if the version uses a database whose server can change at any time, so its processes must reach it by name.
-    pub(crate) fn has_failover(&self) -> bool {
+    pub fn has_failover(&self) -> bool {
         self.credentials.iter().flat_map(BTreeMap::values).any(|credentials| fails_over(credentials.reveal()))
     }
 
@@ -631,9 +631,9 @@ pub struct Warm {
 }
 
 /// An instance type with its release and application.
-#[derive(Clone, Copy)]
-pub(crate) struct TypeRef<'a> {
-    pub(crate) application: &'a Application,
-    pub(crate) version: &'a Version,
-    pub(crate) spec: &'a InstanceTypeSpec,
+#[derive(Clone, Copy, Debug)]
+pub struct TypeRef<'a> {
+    pub application: &'a Application,
+    pub version: &'a Version,
+    pub spec: &'a InstanceTypeSpec,
 }

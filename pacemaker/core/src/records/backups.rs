@@ -6,14 +6,14 @@ pub mod orders;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::backups::{BackupReason, BackupSet, FileConsistency, TestRestore};
-use common::api::services::{BackupPlan, EndedOrder};
+use common::api::services::{BackupPlan, BackupView, CopyView, EndedOrder};
 use common::assignment::PackageReference;
 use common::id::{ApplicationName, NodeId, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use self::orders::BackupOrder;
-use super::backups::archives::Archive;
+use crate::records::backups::archives::Archive;
+use crate::records::backups::orders::BackupOrder;
 use crate::records::settings::Sealed;
 
 /// The author of the backups that are made for points to return to.
@@ -58,6 +58,41 @@ pub struct Backups {
     /// True if the leader has found that the server lacks the database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_dropped: bool,
+}
+
+impl Backups {
+    /// The ordinary backups, oldest first: everything except what is only kept for a week.
+    pub fn ordinary_backups(&self) -> impl DoubleEndedIterator<Item = &Backup> {
+        self.kept.iter().filter(|backup| backup.expires.is_none())
+    }
+
+    /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.
+    pub fn by_preference(&self) -> impl Iterator<Item = &Backup> {
+        let temporary = self.kept.iter().rev().filter(|backup| backup.expires.is_some());
+        self.ordinary_backups().rev().chain(temporary)
+    }
+
+    /// Numbers a backup, and adds it.
+    pub(crate) fn add(&mut self, backup: Backup) {
+        self.last = self.last.saturating_add(1);
+
+        // Only a backup that is older than the order that adds it, such as an adopted object, can precede others.
+        let is_older = self.ended.as_ref().is_some_and(|ended| backup.at < ended.at);
+        let newer = self.kept.iter().rev().take_while(|other| is_older && backup.at < other.at);
+        let position = self.kept.len().saturating_sub(newer.count());
+        let number = self.last;
+        self.kept.insert(position, Backup { number, ..backup });
+    }
+
+    /// The last test, if it failed.
+    pub fn failed_test(&self) -> Option<&TestRestore> {
+        self.tested.as_ref().filter(|test| test.failure.is_some())
+    }
+
+    /// The number of the last backup that passed a full test.
+    pub fn last_good(&self) -> Option<u64> {
+        self.proven.as_ref().map(|test| test.backup)
+    }
 }
 
 /// The data of a service at some time.
@@ -146,6 +181,28 @@ impl Backup {
     pub fn is_stored(&self) -> bool {
         !matches!(self.place, BackupLocation::Beside { .. })
     }
+
+    /// The backup as the API shows it, without its location.
+    pub fn view(&self) -> BackupView {
+        BackupView {
+            number: self.number,
+            at: self.at,
+            size: self.content.size,
+            by: self.requested_by.clone(),
+            expires: self.expires,
+            occasion: self.occasion,
+            set: self.set,
+            consistency: self.consistency().cloned(),
+            copy: match (&self.copy, &self.place) {
+                (Some(name), BackupLocation::Beside { order, .. }) => {
+                    Some(CopyView { name: name.clone(), order: *order })
+                }
+                _ => None,
+            },
+            data_at: Some(self.data_time()).filter(|at| *at != self.at),
+            location: None,
+        }
+    }
 }
 
 /// A backup of a deleted service. A new service with the same names gets it back.
@@ -200,6 +257,13 @@ pub struct Buckets {
     /// Every object that the cluster has written and not deleted yet, by bucket, from the third protocol version on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<u32, BTreeSet<String>>,
+}
+
+impl Buckets {
+    /// True if there has never been a bucket.
+    pub fn is_empty(&self) -> bool {
+        self.last == 0
+    }
 }
 
 /// A bucket and its credentials.

@@ -155,7 +155,7 @@ const CLUSTER_AUTHORITY_PREFIX: &str = "the cluster";
 
 impl KnownCertificate {
     /// True if the cluster itself signed it.
-    pub(crate) fn is_cluster_signed(&self) -> bool {
+    pub fn is_cluster_signed(&self) -> bool {
         self.signer.as_ref().is_some_and(|signer| signer.starts_with(CLUSTER_AUTHORITY_PREFIX))
     }
 }
@@ -203,7 +203,7 @@ impl Certificates {
     }
 
     /// The best certificate of each hostname.
-    pub(crate) fn by_name(&self) -> ByName<'_> {
+    pub fn by_name(&self) -> ByName<'_> {
         let signer = self.authority.as_ref().map(Authority::name);
         let mut best_by_name: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
 
@@ -225,10 +225,10 @@ impl Certificates {
 
 /// A certificate that competes with others for the same name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RankedCertificate<'state> {
-    pub(crate) certificate: &'state KnownCertificate,
+pub struct RankedCertificate<'state> {
+    pub certificate: &'state KnownCertificate,
     /// True if another authority has replaced its signer.
-    pub(crate) has_old_signer: bool,
+    pub has_old_signer: bool,
 }
 
 /// The rank of a certificate. For each name, the highest is served. The signer outweighs the time of expiry.
@@ -246,11 +246,11 @@ impl RankedCertificate<'_> {
 
 /// Finds the certificate of a hostname.
 #[derive(Debug)]
-pub(crate) struct ByName<'state>(BTreeMap<&'state str, RankedCertificate<'state>>);
+pub struct ByName<'state>(BTreeMap<&'state str, RankedCertificate<'state>>);
 
 impl<'state> ByName<'state> {
     /// Returns the certificate that covers a hostname or wildcard and expires last.
-    pub(crate) fn of(&self, name: &str) -> Option<RankedCertificate<'state>> {
+    pub fn of(&self, name: &str) -> Option<RankedCertificate<'state>> {
         let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
         [Some(name), wildcard.as_deref()]
             .into_iter()

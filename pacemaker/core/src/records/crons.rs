@@ -8,9 +8,9 @@
 //! All times are the wall clock of the leader that decided. That clock may be set forward and back, so fired slots are
 //! kept as spans, and `considered` only says where the next search begins.
 
-mod decision;
-mod index;
-mod shortages;
+pub mod decision;
+pub mod index;
+pub mod shortages;
 
 use std::collections::BTreeSet;
 
@@ -22,10 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{
     CRON_BACKOFF_FIRST, CRON_BACKOFF_MAX, CRON_CLOCK_SLACK, CRON_FIRED_SPANS, CRON_LIVE_PER_CRON, CRON_LOST_AFTER,
 };
-
-pub use self::decision::{CronDecision, CronGrant, CronReport, CronResult, SkipReason};
-pub use self::index::CronIndex;
-pub(crate) use self::shortages::Shortages;
+use crate::records::crons::decision::{CronResult, SkipReason};
 
 /// A cron of an application. It outlives the versions that define it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,7 +111,7 @@ impl CronRecord {
 
     /// Records that a slot has fired. It joins the previous span if no slot lies between. If there are too many spans,
     /// two of them are joined.
-    pub(crate) fn fire(&mut self, slot: Timestamp) {
+    pub fn fire(&mut self, slot: Timestamp) {
         let index = self.fired.partition_point(|span| span.last < slot);
         let previous = index.checked_sub(1).and_then(|previous| self.fired.get_mut(previous));
         match previous.filter(|span| span.last == self.considered) {

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use common::api::definitions::Stopped;
 use common::api::documents::DomainDocument;
 use common::application::keep::KeptPath;
-use common::application::{CronKey, CronSpec, ServiceSpec, VersionSpec};
+use common::application::{CronKey, CronSpec, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
+use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, HostPattern, InstanceTypeName, JobId, ServiceName, WorkspaceId};
 use common::manifest::overrides::Overrides;
 use common::revision::Revision;
@@ -15,12 +16,12 @@ use common::settings::VariableName;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::notifications::Subscription;
-use super::repositories::Repository;
-use super::rules::AccessRules;
-use super::settings::{Sealed, Value};
+use crate::records::notifications::Subscription;
+use crate::records::repositories::Repository;
+use crate::records::rules::AccessRules;
+use crate::records::settings::{Sealed, Value};
 
-/// All that users have specified for an application. It is a view of other records: see [`crate::definition`].
+/// All that users have specified for an application. It is a view of other records: see `crate::definition`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Definition {
@@ -69,6 +70,24 @@ impl Definition {
             .chain(toolchains)
             .filter(|package| !package.is_empty())
     }
+
+    /// The instance types of its code.
+    pub fn types(&self) -> impl Iterator<Item = &InstanceTypeSpec> {
+        self.code.iter().flat_map(|code| &code.spec.instance_types)
+    }
+
+    pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
+        self.types().find(|spec| spec.name == *name)
+    }
+
+    pub fn used_services(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.code.iter().flat_map(|code| &code.spec.services)
+    }
+
+    /// The paths that its release keeps.
+    pub fn kept_paths(&self) -> &[KeptPath] {
+        self.code.as_ref().map_or(&[], |code| &code.spec.keep)
+    }
 }
 
 /// Settings by `NAME` or `TYPE/NAME`.
@@ -93,6 +112,17 @@ pub struct Code {
     pub workspace_secrets: BTreeMap<VariableName, Sealed>,
 }
 
+impl Code {
+    /// A short name for the source and the manifest.
+    pub fn id(&self) -> String {
+        // A document lists the images separately, so applying a new image must not change the ID of the code.
+        let images = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
+        let manifest = images.fold(self.manifest.clone(), |text, image| text.replace(image, ""));
+        let digest = Digest::of(format!("{} {manifest}", self.source.digest).as_bytes());
+        format!("{:.16}", digest.as_str())
+    }
+}
+
 /// The ways in which previews differ from their original.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Previews {
@@ -115,6 +145,13 @@ pub struct DeletedApplication {
     pub expires: Timestamp,
 }
 
+impl DeletedApplication {
+    /// The packages of its last release.
+    pub fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+        self.definition.packages()
+    }
+}
+
 /// The source of the data that a deployment ends with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataSource {
@@ -126,16 +163,25 @@ pub enum DataSource {
     FinalBackups,
 }
 
+impl DataSource {
+    pub(crate) const fn application(self) -> Option<ApplicationId> {
+        match self {
+            Self::Published(id) | Self::Previewed(id) => Some(id),
+            Self::FinalBackups => None,
+        }
+    }
+}
+
 /// The progress of a deployment that ends with a copy of data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DataTransfer {
-    pub(crate) job: JobId,
-    pub(crate) source: DataSource,
-    pub(crate) stage: TransferStage,
+pub struct DataTransfer {
+    pub job: JobId,
+    pub source: DataSource,
+    pub stage: TransferStage,
     /// The services that are left, the present one last.
-    pub(crate) services: Vec<ServiceName>,
+    pub services: Vec<ServiceName>,
     /// The state of the target after a success.
-    pub(crate) on_success: Option<Stopped>,
+    pub on_success: Option<Stopped>,
     /// The state of the target after a failure.
     pub(crate) on_failure: Option<Stopped>,
     /// The state of a published application before it was stopped.
@@ -144,7 +190,7 @@ pub(crate) struct DataTransfer {
 
 /// The stages of a transfer. The last three repeat for each service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum TransferStage {
+pub enum TransferStage {
     Deploying,
     Waiting,
     BackingUp,

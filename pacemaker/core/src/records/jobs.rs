@@ -6,9 +6,9 @@ use common::id::{Generation, InstanceTypeName, NodeId, ServiceName};
 use common::job::{Job, JobState, StepName};
 use serde::{Deserialize, Serialize};
 
-use super::definitions::DefinitionUndo;
-use super::services::ServiceReference;
 use crate::records::applications::{VersionGoal, VersionTarget};
+use crate::records::definitions::DefinitionUndo;
+use crate::records::services::ServiceReference;
 use crate::records::settings::Sealed;
 
 /// Changes the steps of a deployment so that all slow work is done before the application stops.
@@ -69,11 +69,11 @@ pub struct Run {
 
 /// The work that a running job on data stands for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DataJob {
+pub struct DataJob {
     /// The service, as its users know it.
-    pub(crate) service: ServiceName,
+    pub service: ServiceName,
     /// The service that has the order. For the move of a database, that is its server's directory.
-    pub(crate) orders: ServiceReference,
+    pub orders: ServiceReference,
     /// The number of the order; none for a point-in-time recovery.
-    pub(crate) order: Option<u64>,
+    pub order: Option<u64>,
 }

@@ -70,7 +70,7 @@ impl NodeRecord {
     }
 
     /// True if the node has this role, and the role is not silent.
-    pub(crate) fn is_reporting(&self, role: Role) -> bool {
+    pub fn is_reporting(&self, role: Role) -> bool {
         self.has_role(role) && !self.silent.contains(&role)
     }
 
@@ -80,7 +80,7 @@ impl NodeRecord {
     }
 
     /// True if one-off commands can run here. A node that is being drained may be the only one with their data.
-    pub(crate) fn takes_commands(&self) -> bool {
+    pub fn takes_commands(&self) -> bool {
         self.is_reporting(Role::Heart)
             && self.node.state != NodeState::Stopped
             && !self.node.description.builds.is_reserved

@@ -8,8 +8,8 @@ use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use super::users::Scope;
 use crate::records::settings::Sealed;
+use crate::records::users::Scope;
 
 /// Everything about notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use common::id::{ApplicationId, Generation, JobId, NodeId, RunId, VersionNumber, WorkspaceId};
 use common::time::Timestamp;
+use common::version_checks::SpecError;
 use serde::{Deserialize, Serialize};
 
-use crate::records::crons::CronGrant;
+use crate::records::crons::decision::CronGrant;
 
 /// The context that the log adds to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +138,7 @@ pub enum RejectionCode {
 
 impl RejectionCode {
     /// A rejection with this code.
-    pub(crate) fn with(self, message: impl Into<String>) -> Rejection {
+    pub fn with(self, message: impl Into<String>) -> Rejection {
         Rejection { code: self, message: message.into(), other: None }
     }
 }
@@ -151,4 +152,15 @@ pub(crate) fn stale(message: impl Into<String>) -> Rejection {
 /// command.
 pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
     if condition { Ok(()) } else { Err(RejectionCode::Busy.with("")) }
+}
+
+impl From<SpecError> for Rejection {
+    fn from(error: SpecError) -> Self {
+        let code = if matches!(error, SpecError::DuplicateType(_)) {
+            RejectionCode::Invalid
+        } else {
+            RejectionCode::LimitExceeded
+        };
+        code.with(error.to_string())
+    }
 }

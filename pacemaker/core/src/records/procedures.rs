@@ -9,23 +9,43 @@ use common::job::JobFailure;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::definitions::Definition;
-use super::services::{Lenders, ServiceReference};
+use crate::records::definitions::Definition;
+use crate::records::services::{Lenders, ServiceReference};
 
 /// A running job that consists of other jobs, its parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Procedure {
-    pub(crate) work: Work,
+pub struct Procedure {
+    pub work: Work,
     /// The parts that have not ended.
-    pub(crate) awaited: BTreeSet<JobId>,
+    pub awaited: BTreeSet<JobId>,
     /// The first failure of a part that the work has not handled yet.
     pub(crate) failure: Option<JobFailure>,
     pub(crate) is_aborted: bool,
 }
 
+impl Procedure {
+    pub(crate) const fn new(work: Work) -> Self {
+        Self { work, awaited: BTreeSet::new(), failure: None, is_aborted: false }
+    }
+
+    /// True if nothing else may change the application while the procedure runs.
+    pub(crate) const fn is_exclusive(&self) -> bool {
+        match &self.work {
+            Work::Return(_) => true,
+            Work::FirstStart(work) => work.is_first && !matches!(work.stage, FirstStartStage::Deploying),
+            Work::Restore(_) | Work::Rebalance(_) => false,
+        }
+    }
+
+    /// True while a failed return puts back what it has replaced.
+    pub(crate) fn is_going_back(&self) -> bool {
+        matches!(&self.work, Work::Return(work) if work.cause.is_some())
+    }
+}
+
 /// The kinds of procedures, each with its progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Work {
+pub enum Work {
     Return(Box<Return>),
     Restore(DataRestore),
     Rebalance(Rebalancing),
@@ -34,16 +54,16 @@ pub(crate) enum Work {
 
 /// A deployment that observes the start of its release.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct FirstStart {
-    pub(crate) observation: Observation,
+pub struct FirstStart {
+    pub observation: Observation,
     /// True for the first start of a manifest that no user has written. Other starts are only visited.
-    pub(crate) is_first: bool,
-    pub(crate) stage: FirstStartStage,
+    pub is_first: bool,
+    pub stage: FirstStartStage,
 }
 
 /// The stages of a deployment that observes its start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum FirstStartStage {
+pub enum FirstStartStage {
     /// The job runs its own steps, like any deployment.
     Deploying,
     /// The leader looks for a change that avoids this failure.
@@ -67,15 +87,15 @@ pub(crate) enum Progress {
 
 /// The spreading of all instances.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Rebalancing {
+pub struct Rebalancing {
     /// The moves that it may still begin.
     pub(crate) left: usize,
-    pub(crate) moving: Option<InstanceMove>,
+    pub moving: Option<InstanceMove>,
 }
 
 /// A restore whose backup is made first. The fields are those of [`RestoreData`](crate::command::RestoreData).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct DataRestore {
+pub struct DataRestore {
     pub(crate) target: ServiceReference,
     pub(crate) source: ServiceReference,
     pub(crate) to: Option<Timestamp>,
@@ -96,8 +116,8 @@ pub(crate) enum RestoreStage {
 
 /// The return of an application to a point.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Return {
-    pub(crate) point: u64,
+pub struct Return {
+    pub point: u64,
     /// The time of the point.
     pub(crate) at: Timestamp,
     /// The definition that comes back if the return fails.

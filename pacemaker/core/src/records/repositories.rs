@@ -43,6 +43,15 @@ pub struct Repository {
     pub watch: Watch,
 }
 
+impl Repository {
+    /// A copy with only the settings that the user has chosen.
+    pub(crate) fn settings(&self) -> Self {
+        let watch =
+            Watch { polls: self.watch.polls, waits_for_checks: self.watch.waits_for_checks, ..Watch::default() };
+        Self { wanted: BTreeMap::new(), fetches: Vec::new(), watch, ..self.clone() }
+    }
+}
+
 /// The state of the cluster's own looks at a repository, in which it checks for new commits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {

@@ -52,7 +52,7 @@ pub struct AccessRules {
 
 impl AccessRules {
     /// True if only chosen visitors are accepted.
-    pub(crate) fn is_private(&self) -> bool {
+    pub fn is_private(&self) -> bool {
         self.login || !self.passwords.is_empty() || !self.networks.is_empty()
     }
 }

@@ -30,6 +30,13 @@ pub struct Offer {
     pub workspaces: BTreeSet<WorkspaceStub>,
 }
 
+impl Offer {
+    /// True if applications of this workspace may use it.
+    pub fn is_for(&self, workspace: &WorkspaceStub) -> bool {
+        self.workspaces.is_empty() || self.workspaces.contains(workspace)
+    }
+}
+
 /// The offers, by the name that manifests write as `plugin`.
 pub type Offers = BTreeMap<PluginName, Offer>;
 

@@ -7,7 +7,7 @@ use common::id::InstanceTypeName;
 use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use serde::{Deserialize, Serialize};
 
-use super::outcome::{Rejection, RejectionCode};
+use crate::records::outcome::{Rejection, RejectionCode};
 
 /// An encrypted secret in the state. Only pacemakers can open it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub enum Value {
 
 impl Value {
     /// The value as it is stored.
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         match self {
             Self::Plain(text) | Self::Secret(Sealed(text)) => text,
         }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use common::digest::Digest;
 use common::id::{ApplicationId, Generation, TokenId, WorkspaceId, WorkspaceStub};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Timestamp;
@@ -36,6 +37,11 @@ pub struct Grant {
     pub scope: Scope,
 }
 
+impl Grant {
+    /// Everything.
+    pub const ALL: Self = Self { role: UserRole::Admin, scope: Scope::Cluster };
+}
+
 /// Everyone who can log in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Users {
@@ -59,6 +65,14 @@ pub struct Users {
     /// The user behind each of the latest revocations, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked_users: Vec<String>,
+}
+
+impl Users {
+    /// True if nobody has ever logged in. The record is then not serialized, so that older programs can read the rest
+    /// of the state.
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A user.
@@ -85,6 +99,18 @@ pub struct User {
     pub last_login: Option<Timestamp>,
 }
 
+impl User {
+    /// True while an invitation is valid.
+    pub(crate) fn is_invited(&self, now: Timestamp) -> bool {
+        self.invitation.as_ref().is_some_and(|invitation| now < invitation.expires)
+    }
+
+    /// A user without any role yet.
+    pub(crate) fn new(created: Timestamp, by: Option<String>) -> Self {
+        Self { created, by, ..Self::default() }
+    }
+}
+
 /// The key of a user's authenticator app, and its last code that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecondFactor {
@@ -95,6 +121,12 @@ pub struct SecondFactor {
     /// The digests of the unused recovery codes. In a login, the digest of the code that was used instead of the app.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovery: Vec<Secret>,
+}
+
+impl SecondFactor {
+    pub(crate) const fn feature(&self) -> Feature {
+        if self.recovery.is_empty() { Feature::SecondFactor } else { Feature::RecoveryCodes }
+    }
 }
 
 /// An administrator's invitation to log in for the first time.
@@ -176,6 +208,12 @@ pub struct AccessToken {
     pub expires: Option<Timestamp>,
     /// The last recorded use.
     pub last_used: Option<Timestamp>,
+}
+
+impl AccessToken {
+    pub(crate) fn grant(&self) -> Grant {
+        Grant { role: self.role, scope: self.scope }
+    }
 }
 
 /// The author of a change.

@@ -8,17 +8,19 @@ use common::protocol::Feature;
 use common::settings::{SETTINGS_MAX, SettingRef, Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
-use super::required::missing_settings;
-use crate::applications::check_idle;
-use crate::jobs::{switching_steps, with_release_commands};
+use crate::applications::checks::check_idle;
+use crate::jobs::sequences::{switching_steps, with_release_commands};
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings, setting_key};
+use crate::releases::required::missing_settings;
+use crate::releases::restart;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
+use crate::workspaces::lifecycle::find_workspace;
 
 /// The new values by name. None unsets a variable.
 pub type SettingChanges = BTreeMap<VariableName, Option<Value>>;
@@ -43,10 +45,11 @@ impl LogCommand for ChangeSettings {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
-        let workspace = state.find_workspace(&self.workspace)?.id;
+        let workspace = find_workspace(state, &self.workspace)?.id;
         let existing = state.application_by_name(workspace, &self.application);
 
-        let mut settings = existing.map_or_else(Settings::default, |application| application.settings().clone());
+        let mut settings =
+            existing.map_or_else(Settings::default, |application| settings_of_application(application).clone());
         self.apply_to(&mut settings);
         check_settings(&settings)?;
 
@@ -60,7 +63,7 @@ impl LogCommand for ChangeSettings {
             .is_some_and(|version| !version.imported.is_empty() || version.spec.images().next().is_some());
         let tracks_imports = state.supports(Feature::Deployments) && may_have_imports;
 
-        if settings == *application.settings() {
+        if settings == *settings_of_application(application) {
             let latest = application.current_or_newest().map(|version| version.number);
             if tracks_imports && let Some(version) = latest.and_then(|number| change.version(id, number)) {
                 self.exclude_from_imports(version);
@@ -99,7 +102,7 @@ impl LogCommand for ChangeSettings {
         }
 
         let steps = with_release_commands(&version, &switching_steps());
-        let outcome = change.redeploy(id, &version, JobKind::Promote, &steps)?;
+        let outcome = restart::redeploy(change, id, &version, JobKind::Promote, &steps)?;
         self.record_changed_variables(change, &outcome);
         Ok(outcome)
     }
@@ -133,18 +136,13 @@ impl ChangeSettings {
         let mut application = Application::new(&change.state.counters, workspace, self.application.clone());
         application.settings = settings;
         if !application.settings.is_empty() {
-            change.add_application(application);
+            add_application(change, application);
         }
         Ok(Outcome::Done)
     }
 
     /// Refuses new `settings` that do not fit a release.
-    pub(crate) fn check_release(
-        &self,
-        state: &State,
-        version: &Version,
-        settings: &Settings<Value>,
-    ) -> Result<(), Rejection> {
+    pub fn check_release(&self, state: &State, version: &Version, settings: &Settings<Value>) -> Result<(), Rejection> {
         self.check_types(version)?;
         if state.supports(Feature::RequiredSettings) {
             check_still_set(version, settings)?;
@@ -195,7 +193,7 @@ impl ChangeSettings {
         Ok(())
     }
 
-    pub(crate) fn apply_to(&self, settings: &mut Settings<Value>) {
+    pub fn apply_to(&self, settings: &mut Settings<Value>) {
         for (instance_type, changes) in &self.changes {
             let target = match instance_type {
                 None => &mut settings.all,
@@ -239,44 +237,41 @@ impl ChangeSettings {
     }
 }
 
-impl Application {
-    /// The settings of the current version, or else the settings for the first version.
-    pub fn settings(&self) -> &Settings<Value> {
-        self.current_version().map_or(&self.settings, |version| &version.settings)
-    }
+/// The settings of the current version, or else the settings for the first version.
+pub fn settings_of_application(application: &Application) -> &Settings<Value> {
+    application.current_version().map_or(&application.settings, |version| &version.settings)
 }
 
-impl State {
-    /// The command that copies an application's settings to the application of the same name in another workspace, as
-    /// far as that application lacks them. None if it lacks no setting.
-    pub fn settings_to_copy(&self, source: ApplicationId, workspace: &WorkspaceStub) -> Option<ChangeSettings> {
-        let source = self.applications.get(&source)?;
-        let target = self.deployed_to(workspace, &source.name);
-        let target_names: BTreeSet<&VariableName> =
-            target.into_iter().flat_map(|target| target.settings().iter()).map(|setting| setting.name).collect();
+/// The command that copies an application's settings to the application of the same name in another workspace, as
+/// far as that application lacks them. None if it lacks no setting.
+pub fn settings_to_copy(state: &State, source: ApplicationId, workspace: &WorkspaceStub) -> Option<ChangeSettings> {
+    let source = state.applications.get(&source)?;
+    let target = state.deployed_to(workspace, &source.name);
+    let target_names: BTreeSet<&VariableName> = target
+        .into_iter()
+        .flat_map(|target| settings_of_application(target).iter())
+        .map(|setting| setting.name)
+        .collect();
 
-        let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-        for SettingRef { instance_type, name, value } in source.settings().iter() {
-            if !target_names.contains(name) {
-                changes.entry(instance_type.cloned()).or_default().insert(name.clone(), Some(value.clone()));
-            }
+    let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
+    for SettingRef { instance_type, name, value } in settings_of_application(source).iter() {
+        if !target_names.contains(name) {
+            changes.entry(instance_type.cloned()).or_default().insert(name.clone(), Some(value.clone()));
         }
-
-        (!changes.is_empty()).then(|| ChangeSettings {
-            workspace: workspace.clone(),
-            application: source.name.clone(),
-            changes: changes.into_iter().collect(),
-        })
     }
+
+    (!changes.is_empty()).then(|| ChangeSettings {
+        workspace: workspace.clone(),
+        application: source.name.clone(),
+        changes: changes.into_iter().collect(),
+    })
 }
 
-impl Transition<'_> {
-    /// Adds an application without any version to the state.
-    pub(crate) fn add_application(&mut self, application: Application) {
-        let id = application.id;
-        let counters = &mut self.state.counters;
-        counters.application = counters.application.max(id.0);
-        self.state.applications.insert(id, application);
-        self.touch_application(id);
-    }
+/// Adds an application without any version to the state.
+pub(crate) fn add_application(change: &mut Transition<'_>, application: Application) {
+    let id = application.id;
+    let counters = &mut change.state.counters;
+    counters.application = counters.application.max(id.0);
+    change.state.applications.insert(id, application);
+    change.touch_application(id);
 }

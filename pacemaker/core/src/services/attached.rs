@@ -9,15 +9,18 @@ use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::check_service;
-use super::renewal::idle_current_version;
-use crate::applications::check_idle;
+use crate::applications::checks::check_idle;
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::service_kinds::{self, check_service};
+use crate::lookups::services::{check_offered_service, check_services};
+use crate::managed_servers;
 use crate::records::applications::{Application, Version};
 use crate::records::definitions::DefinitionUndo;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
+use crate::releases::change::add_application;
+use crate::services::renewal::{begin_renewal, idle_current_version};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -124,7 +127,7 @@ impl LogCommand for AddService {
         }
 
         check_service_name(&service.name)?;
-        state.check_service(&self.workspace, existing, service)?;
+        check_offered_service(state, &self.workspace, existing, service)?;
 
         if let Some(existing) = existing {
             check_idle(existing)?;
@@ -144,7 +147,7 @@ impl LogCommand for AddService {
 
         let mut application = Application::new(&state.counters, workspace, self.application.clone());
         application.attached.push(service.clone());
-        change.add_application(application);
+        add_application(change, application);
         Ok(Outcome::Done)
     }
 }
@@ -182,7 +185,7 @@ impl LogCommand for AttachService {
             None => self.detach(application, version)?,
         };
 
-        let outcome = change.begin_renewal(self.application, version, summary)?;
+        let outcome = begin_renewal(change, self.application, version, summary)?;
         if let Some(application) = change.application(self.application) {
             application.attached.retain(|attached| attached.name != self.name);
             application.attached.extend(self.service.clone());
@@ -237,8 +240,8 @@ impl AttachService {
 
         application.check_names(&version.spec.services)?;
         match &self.belongs_to {
-            Some(origin) => state.check_origin(application, origin)?,
-            None => state.check_services(&state.stub_of(application.workspace)?, &version.spec)?,
+            Some(origin) => check_origin(state, application, origin)?,
+            None => check_services(state, &managed_servers::stub_of(state, application.workspace)?, &version.spec)?,
         }
 
         Ok((version, format!("with the service `{name}`")))
@@ -267,128 +270,41 @@ impl AttachService {
     }
 }
 
-impl Application {
-    /// True if the application has no version, and no service for its first version.
-    pub(crate) fn is_blank(&self) -> bool {
-        self.versions.is_empty() && self.attached.is_empty() && self.overrides.is_empty() && self.domains.is_empty()
+/// Refuses a service for which the other application itself has no credentials.
+fn check_origin(state: &State, application: &Application, origin: &ServiceReference) -> Result<(), Rejection> {
+    let owner = state.find_application(origin.application)?;
+    check_service(owner, &origin.service)?;
+
+    let refuse = |reason: &str| {
+        let reason = format!("`{}` of `{}` {reason}", origin.service, owner.name);
+        Err(RejectionCode::Invalid.with(reason))
+    };
+    if owner.id == application.id {
+        return refuse("already belongs to this application");
+    }
+    if owner_credentials(state, origin).is_none() {
+        return refuse("is not used by the current release of its application");
     }
 
-    /// Refuses a service whose name still has the data of another service.
-    pub(crate) fn check_names(&self, services: &[ServiceSpec]) -> Result<(), Rejection> {
-        for service in services {
-            let name = &service.name;
-            let plugin = &service.plugin;
-            if self.services_being_removed.iter().any(|removed| removed.name == *name) {
-                let reason = format!("`{name}` is still being deleted: try again in a moment");
-                return Err(RejectionCode::Busy.with(reason));
-            }
-
-            let has_other_data = |old: &&ServiceSpec| old.name == *name && old.plugin != *plugin && old.has_data();
-            if let Some(old) = self.services.iter().find(has_other_data) {
-                let reason = format!(
-                    "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first \
-                     (`pm service delete {} {name}`)",
-                    old.plugin, self.name
-                );
-                return Err(RejectionCode::Invalid.with(reason));
-            }
+    match owner.services.iter().find(|service| service.name == origin.service) {
+        Some(service) if service.is_directory() => {
+            refuse("is a directory, which is only on the machine of its application")
         }
-        Ok(())
-    }
-
-    /// True while processes may use another application's service under this name.
-    fn uses(&self, name: &ServiceName) -> bool {
-        let warm = self.warm.map(|warm| warm.version);
-        let incoming = self.switch.map(|switch| switch.to);
-
-        [self.current, warm, incoming]
-            .into_iter()
-            .flatten()
-            .filter_map(|number| self.versions.get(&number))
-            .flat_map(|version| &version.spec.services)
-            .any(|service| service.name == *name && service.plugin.as_str() == ATTACHED)
+        Some(service) if service_kinds::shared_directory(state, owner, service).is_some() => {
+            refuse("is a directory, which only the user of its application may open")
+        }
+        Some(service) if service.plugin.as_str() == ATTACHED => {
+            refuse("belongs to another application: attach it from there")
+        }
+        Some(_) | None => Ok(()),
     }
 }
 
-impl State {
-    /// Refuses a service for which the other application itself has no credentials.
-    fn check_origin(&self, application: &Application, origin: &ServiceReference) -> Result<(), Rejection> {
-        let owner = self.find_application(origin.application)?;
-        check_service(owner, &origin.service)?;
-
-        let refuse = |reason: &str| {
-            let reason = format!("`{}` of `{}` {reason}", origin.service, owner.name);
-            Err(RejectionCode::Invalid.with(reason))
-        };
-        if owner.id == application.id {
-            return refuse("already belongs to this application");
-        }
-        if self.owner_credentials(origin).is_none() {
-            return refuse("is not used by the current release of its application");
-        }
-
-        match owner.services.iter().find(|service| service.name == origin.service) {
-            Some(service) if service.is_directory() => {
-                refuse("is a directory, which is only on the machine of its application")
-            }
-            Some(service) if self.shared_directory(owner, service).is_some() => {
-                refuse("is a directory, which only the user of its application may open")
-            }
-            Some(service) if service.plugin.as_str() == ATTACHED => {
-                refuse("belongs to another application: attach it from there")
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// The credentials of a service in the application that owns it.
-    pub fn owner_credentials(&self, origin: &ServiceReference) -> Option<&Hidden<Value>> {
-        let application = self.applications.get(&origin.application)?;
-        let credentials = application.current_version()?.credentials.as_ref()?;
-        credentials.get(origin.service.as_str())
-    }
-
-    /// The credentials of a service in all versions of an application.
-    pub fn all_credentials(&self, application: ApplicationId, service: &ServiceSpec) -> Vec<Hidden<Value>> {
-        self.versions_of(application)
-            .filter_map(|version| {
-                let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
-                let provider = credentials.reveal().get("provider")?.as_str()?;
-                (provider == service.plugin.as_str()).then(|| credentials.clone())
-            })
-            .collect()
-    }
-
-    /// The applications that borrow services of an application, each with the service that it borrows.
-    pub(crate) fn borrowers(&self, id: ApplicationId) -> impl Iterator<Item = (&Application, &ServiceReference)> {
-        self.borrowers.iter().filter_map(|borrower| self.applications.get(borrower)).flat_map(move |borrower| {
-            borrower
-                .borrowed
-                .iter()
-                .filter(move |(name, origin)| origin.application == id && borrower.uses(name))
-                .map(move |(_, origin)| (borrower, origin))
-        })
-    }
-
-    /// Refuses to delete services that other applications use.
-    pub(crate) fn check_unborrowed(
-        &self,
-        application: &Application,
-        service: Option<&ServiceName>,
-    ) -> Result<(), Rejection> {
-        let Some((borrower, origin)) =
-            self.borrowers(application.id).find(|(_, origin)| service.is_none_or(|name| *name == origin.service))
-        else {
-            return Ok(());
-        };
-
-        let reason = format!(
-            "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the \
-             previous release runs for a while longer",
-            origin.service, application.name
-        );
-        Err(RejectionCode::Busy.with(reason).because_of(borrower.id))
-    }
+/// The credentials of a service in the application that owns it.
+pub fn owner_credentials<'a>(state: &'a State, origin: &ServiceReference) -> Option<&'a Hidden<Value>> {
+    let application = state.applications.get(&origin.application)?;
+    let credentials = application.current_version()?.credentials.as_ref()?;
+    credentials.get(origin.service.as_str())
 }
 
 /// Refuses `.` and `..`, which have another meaning as the name of a directory.

@@ -1,29 +1,22 @@
 //! Offers: servers on which an administrator allows applications to have services.
 
-use common::api::offers::OfferView;
-use common::application::{ServiceSpec, VersionSpec};
-use common::id::{ApplicationId, PluginName, ServiceName, WorkspaceStub};
+use common::application::ServiceSpec;
+use common::id::{ApplicationId, PluginName, ServiceName};
 use common::job::{JobKind, StepName};
-use common::manifest::service::{self, ATTACHED, KINDS, PROGRAM, Server, runs_in_image, server, serverless, servers};
+use common::manifest::service::{KINDS, PROGRAM, runs_in_image, serverless};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::Source;
 use crate::limits::OFFERS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::service_kinds::{self, Source};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::records::services::{Offer, Offers};
+use crate::records::services::Offer;
+use crate::services::shared_directories;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
-
-impl Offer {
-    /// True if applications of this workspace may use it.
-    pub(crate) fn is_for(&self, workspace: &WorkspaceStub) -> bool {
-        self.workspaces.is_empty() || self.workspaces.contains(workspace)
-    }
-}
 
 /// Creates, changes or withdraws an offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +46,7 @@ impl LogCommand for ChangeOffer {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let name = &self.name;
-        let users = change.state.users_of(name);
+        let users = users_of(change.state, name);
 
         let Some(offer) = &self.offer else {
             if let Some(user) = users.first() {
@@ -89,7 +82,7 @@ impl LogCommand for ChangeOffer {
 
         // Applications have their data where the offer was until now, unless that data has been moved.
         let has_data_in_place = !users.is_empty() && !self.is_moved;
-        offer.check_storage(if has_data_in_place { before } else { None })?;
+        shared_directories::check_storage(offer, if has_data_in_place { before } else { None })?;
         if let Some(before) = before
             && has_data_in_place
             && (&before.hostname, before.port) != (&offer.hostname, offer.port)
@@ -112,190 +105,53 @@ impl LogCommand for ChangeOffer {
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
 
-        change.keep_on_server(name, offer);
+        keep_on_server(change, name, offer);
         change.state.offers.insert(name.clone(), offer.clone());
         Ok(Outcome::Done)
     }
 }
 
-impl Transition<'_> {
-    /// Keeps existing services on their server if the offer excludes their workspace from now on.
-    fn keep_on_server(&mut self, name: &PluginName, offer: &Offer) {
-        let state = &*self.state;
-        let mut exempt_services: Vec<(ApplicationId, ServiceName)> = Vec::new();
-        for application in state.applications.values() {
-            let is_excluded =
-                state.workspaces.get(&application.workspace).is_some_and(|workspace| !offer.is_for(&workspace.stub));
-            if !is_excluded {
-                continue;
-            }
-            for service in application.services.iter().chain(&application.services_being_removed) {
-                if state.uses_offer(name, application, service) {
-                    exempt_services.push((application.id, service.name.clone()));
-                }
+/// Keeps existing services on their server if the offer excludes their workspace from now on.
+fn keep_on_server(change: &mut Transition<'_>, name: &PluginName, offer: &Offer) {
+    let state = &*change.state;
+    let mut exempt_services: Vec<(ApplicationId, ServiceName)> = Vec::new();
+    for application in state.applications.values() {
+        let is_excluded =
+            state.workspaces.get(&application.workspace).is_some_and(|workspace| !offer.is_for(&workspace.stub));
+        if !is_excluded {
+            continue;
+        }
+        for service in application.services.iter().chain(&application.services_being_removed) {
+            if uses_offer(state, name, application, service) {
+                exempt_services.push((application.id, service.name.clone()));
             }
         }
+    }
 
-        for (application, service) in exempt_services {
-            if let Some(application) = self.application(application) {
-                application.exempt_services.insert(service);
-            }
+    for (application, service) in exempt_services {
+        if let Some(application) = change.application(application) {
+            application.exempt_services.insert(service);
         }
     }
 }
 
-impl State {
-    /// Refuses a version with a service that is not offered in its workspace.
-    pub(crate) fn check_services(&self, workspace: &WorkspaceStub, spec: &VersionSpec) -> Result<(), Rejection> {
-        let application = self.deployed_to(workspace, &spec.application);
-        spec.services.iter().try_for_each(|service| self.check_service(workspace, application, service))
-    }
+/// True for a service that is on the server of an offer.
+pub fn uses_offer(state: &State, offer: &PluginName, application: &Application, service: &ServiceSpec) -> bool {
+    service.plugin == *offer && matches!(service_kinds::source_of(state, application.id, service), Source::Offered(_))
+}
 
-    /// Completes a short name such as `postgres`, unless an offer has that name.
-    pub fn full_plugin_name(&self, plugin: PluginName) -> PluginName {
-        if self.offers.contains_key(&plugin) {
-            return plugin;
-        }
+/// The applications with a service from an offer. An application whose deletion waits for the offer's server is
+/// left out, because that server may be gone for good.
+fn users_of(state: &State, offer: &PluginName) -> Vec<String> {
+    let has_service = |application: &&Application| {
+        let uses_offer = |service: &ServiceSpec| uses_offer(state, offer, application, service);
+        let mut services_of_versions = application.versions.values().flat_map(|version| &version.spec.services);
+        let is_removing = state.running_job(application).is_some_and(|record| {
+            let needs_server = matches!(record.step(), Some(StepName::BackUp | StepName::Services));
+            record.job.kind == JobKind::Delete && needs_server
+        });
+        !is_removing && (application.services.iter().any(uses_offer) || services_of_versions.any(uses_offer))
+    };
 
-        let full_name = service::names().find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
-        full_name.and_then(|name| PluginName::parse(name).ok()).unwrap_or(plugin)
-    }
-
-    /// Refuses a service that is not offered in its workspace.
-    ///
-    /// # Errors
-    /// Says what the cluster offers instead.
-    pub fn check_service(
-        &self,
-        workspace: &WorkspaceStub,
-        application: Option<&Application>,
-        service: &ServiceSpec,
-    ) -> Result<(), Rejection> {
-        let plugin = &service.plugin;
-        if serverless().any(|name| name == plugin.as_str()) {
-            return Ok(());
-        }
-
-        let stays = application.is_some_and(|application| application.exempt_services.contains(&service.name));
-        let is_allowed = |offer: &Offer| stays || offer.is_for(workspace);
-        if self.offers.get(plugin).is_some_and(is_allowed) {
-            return Ok(());
-        }
-
-        // A manifest cannot request another application's data. Only `pm service attach` can add it.
-        let is_attached = application.is_some_and(|application| application.borrowed.contains_key(&service.name));
-        if plugin.as_str() == ATTACHED && is_attached {
-            return Ok(());
-        }
-
-        // The node of an existing server may be temporarily down.
-        let has_server = application.is_some_and(|application| application.servers.contains_key(&service.name));
-        if server(plugin.as_str()).is_some_and(|managed| has_server || self.can_run(managed)) {
-            return Ok(());
-        }
-
-        let advice = self.advice_for_unoffered(workspace, plugin);
-        Err(RejectionCode::NotOffered.with(format!(
-            "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {advice}",
-            service.name
-        )))
-    }
-
-    /// What a user can do about a plugin that is not offered in a workspace.
-    fn advice_for_unoffered(&self, workspace: &WorkspaceStub, plugin: &PluginName) -> String {
-        let mut names: Vec<&str> = serverless().collect();
-        names.extend(self.offers.iter().filter(|(_, offer)| offer.is_for(workspace)).map(|(name, _)| name.as_str()));
-        let runnable_servers = servers().filter(|server| self.can_run(server));
-        names.extend(runnable_servers.flat_map(|server| [server.shared, server.managed]));
-        names.sort_unstable();
-        names.dedup();
-
-        let managed = server(plugin.as_str());
-        match managed {
-            Some(Server { title, .. }) if runs_in_image(plugin.as_str()) => format!(
-                "{title} needs a node that can run images (`pm node show`), and this version of `pm` on all \
-                 pacemakers (`pm cluster status`)"
-            ),
-            Some(Server { title, runtime, .. }) => {
-                let command = common::software::add_command(&[runtime]).unwrap_or_default();
-                let offer = if managed.is_some_and(|managed| managed.shared == plugin.as_str()) {
-                    format!(
-                        "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user \
-                         USER`), or "
-                    )
-                } else {
-                    String::new()
-                };
-                format!("{offer}install {title} with {command}, so that the cluster can run a server itself")
-            }
-            None => format!(
-                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can \
-                 offer them with a program (`pm service offer add --help`)",
-                names.join(", ")
-            ),
-        }
-    }
-
-    /// True if a service may be on the server of an offer: it is already there, or the offer includes its workspace.
-    pub(super) fn may_have(&self, application: ApplicationId, service: &ServiceName, offer: &Offer) -> bool {
-        if offer.workspaces.is_empty() {
-            return true;
-        }
-        let Some(application) = self.applications.get(&application) else {
-            return false;
-        };
-
-        application.exempt_services.contains(service)
-            || self.workspaces.get(&application.workspace).is_some_and(|workspace| offer.is_for(&workspace.stub))
-    }
-
-    /// True for a service that is on the server of an offer.
-    fn uses_offer(&self, offer: &PluginName, application: &Application, service: &ServiceSpec) -> bool {
-        service.plugin == *offer && matches!(self.source_of(application.id, service), Source::Offered(_))
-    }
-
-    /// The applications with a service from an offer. An application whose deletion waits for the offer's server is
-    /// left out, because that server may be gone for good.
-    fn users_of(&self, offer: &PluginName) -> Vec<String> {
-        let has_service = |application: &&Application| {
-            let uses_offer = |service: &ServiceSpec| self.uses_offer(offer, application, service);
-            let mut services_of_versions = application.versions.values().flat_map(|version| &version.spec.services);
-            let is_removing = self.running_job(application).is_some_and(|record| {
-                let needs_server = matches!(record.step(), Some(StepName::BackUp | StepName::Services));
-                record.job.kind == JobKind::Delete && needs_server
-            });
-            !is_removing && (application.services.iter().any(uses_offer) || services_of_versions.any(uses_offer))
-        };
-
-        self.applications.values().filter(has_service).map(|application| application.name.to_string()).collect()
-    }
-
-    /// All offers, by name.
-    pub fn offers(&self) -> &Offers {
-        &self.offers
-    }
-
-    /// The offers as the API shows them.
-    pub fn offer_views(&self) -> Vec<OfferView> {
-        let view = |(name, offer): (&PluginName, &Offer)| {
-            let services = self
-                .applications
-                .values()
-                .flat_map(|application| {
-                    application.services.iter().filter(move |service| self.uses_offer(name, application, service))
-                })
-                .count();
-            OfferView {
-                name: name.clone(),
-                plugin: offer.plugin.clone(),
-                hostname: offer.hostname.clone(),
-                port: offer.port,
-                path: offer.storage.as_ref().map(|storage| storage.mount_point.clone()),
-                workspaces: offer.workspaces.clone(),
-                services: u64::try_from(services).unwrap_or(u64::MAX),
-            }
-        };
-
-        self.offers.iter().map(view).collect()
-    }
+    state.applications.values().filter(has_service).map(|application| application.name.to_string()).collect()
 }

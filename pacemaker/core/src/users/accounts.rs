@@ -3,30 +3,27 @@
 use std::collections::BTreeSet;
 
 use common::digest::Digest;
+use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::rights::UserRole;
-use common::time::{Span, Timestamp};
+use common::routing_table::Route;
+use common::time::Span;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use super::administrators::Administrator;
-use super::rights::Rights;
-use super::tokens::ADMINISTRATOR;
 use crate::limits::{GRANTS_MAX, GROUPS_MAX, USERS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::scopes::describe_scope;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::records::users::{Grant, Invitation, Provider, Scope, User, Users};
+use crate::records::users::{Grant, Invitation, Provider, Scope, User};
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
+use crate::users::administrators::{Administrator, check_administrators_without};
+use crate::users::rights::{self, ADMINISTRATOR, Rights};
 
-impl Users {
-    /// True if nobody has ever logged in. The record is then not serialized, so that older programs can read the rest
-    /// of the state.
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
+/// The revocations that a session survives. Their users are named in every route with a login.
+const REVOKED_USERS_MAX: usize = 32;
 
 /// Invites a user, or invites a user again who has lost the password. The old password stays valid until a new
 /// password is chosen.
@@ -47,7 +44,7 @@ impl LogCommand for InviteUser {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let with_grant =
-            self.grant.map_or_else(String::new, |grant| format!(" with {}", state.describe_grants(&[grant])));
+            self.grant.map_or_else(String::new, |grant| format!(" with {}", rights::describe_grants(state, &[grant])));
         let text = format!("invited the user `{}`{with_grant}", self.person);
         Some(AuditMessage::access(text))
     }
@@ -58,16 +55,16 @@ impl LogCommand for InviteUser {
 
         let existing = change.state.people.persons.get(&self.person).cloned();
         if existing.is_none() {
-            change.state.check_new_user(&self.person)?;
+            check_new_user(change.state, &self.person)?;
         }
 
         let mut user = existing.unwrap_or_else(|| User::new(now, by));
         user.invitation = Some(Invitation { hash: self.hash.clone(), expires: now.after(self.ttl) });
         if let Some(grant) = self.grant {
-            change.state.add_grant(&mut user.grants, grant)?;
+            add_grant(change.state, &mut user.grants, grant)?;
             if !user.grants.contains(&Grant::ALL) {
                 let administrator = Administrator::User(&self.person);
-                change.state.check_administrators_without(&administrator)?;
+                check_administrators_without(change.state, &administrator)?;
             }
         }
 
@@ -90,7 +87,7 @@ impl LogCommand for RemoveUser {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let user = state.people.persons.get(&self.person)?;
-        let roles = state.describe_grants(&user.grants);
+        let roles = rights::describe_grants(state, &user.grants);
         let text = format!("removed the user `{}`, who had {roles}", self.person);
         Some(AuditMessage::access(text))
     }
@@ -99,17 +96,17 @@ impl LogCommand for RemoveUser {
         let state = &mut *change.state;
         let name = &self.person;
         let user = state.people.persons.get(name).ok_or_else(|| no_user(name))?;
-        state.check_administrators_without(&Administrator::User(name))?;
+        check_administrators_without(state, &Administrator::User(name))?;
 
         // A token that stays is no longer limited by its owner's rights. It must not gain rights that way, so it stays
         // only if the user has its role.
-        let rights = Rights { grants: state.grants_of(user), within: None };
+        let rights = Rights { grants: rights::grants_of(state, user), within: None };
         let kept_hashes: BTreeSet<String> = state
             .tokens
             .iter()
             .filter(|(_, token)| {
                 let is_owned = token.owner.as_ref() == Some(name);
-                self.keeps_tokens && is_owned && state.allows(&rights, token.role, token.scope)
+                self.keeps_tokens && is_owned && rights::allows(state, &rights, token.role, token.scope)
             })
             .map(|(hash, _)| hash.clone())
             .collect();
@@ -124,7 +121,7 @@ impl LogCommand for RemoveUser {
             }
         }
 
-        change.end_application_sessions(&Grantee::Person(name.clone()));
+        end_application_sessions(change, &Grantee::Person(name.clone()));
         Ok(Outcome::Done)
     }
 }
@@ -160,7 +157,7 @@ impl LogCommand for SetRole {
             Grantee::Group(name) => (format!("the group `{name}`"), users.groups.get(name)),
         };
         let before = grants.into_iter().flatten().find(|grant| grant.scope == self.scope);
-        let scope = state.describe_scope(self.scope);
+        let scope = describe_scope(state, self.scope);
 
         Some(AuditMessage::access(match (self.role, before) {
             (Some(role), Some(before)) => {
@@ -187,7 +184,7 @@ impl LogCommand for SetRole {
         };
 
         match self.role {
-            Some(role) => state.add_grant(&mut grants, Grant { role, scope })?,
+            Some(role) => add_grant(state, &mut grants, Grant { role, scope })?,
             None if grants.iter().any(|grant| grant.scope == scope) => {
                 grants.retain(|grant| grant.scope != scope);
             }
@@ -199,7 +196,7 @@ impl LogCommand for SetRole {
         match &self.grantee {
             Grantee::Person(name) => {
                 if !grants.contains(&Grant::ALL) {
-                    state.check_administrators_without(&Administrator::User(name))?;
+                    check_administrators_without(state, &Administrator::User(name))?;
                 }
                 if let Some(user) = state.people.persons.get_mut(name) {
                     user.grants = grants;
@@ -219,7 +216,7 @@ impl LogCommand for SetRole {
         }
 
         if self.role.is_none() {
-            change.end_application_sessions(&self.grantee);
+            end_application_sessions(change, &self.grantee);
         }
         Ok(Outcome::Done)
     }
@@ -250,67 +247,64 @@ impl LogCommand for SetProvider {
     }
 }
 
-impl User {
-    /// True while an invitation is valid.
-    pub(super) fn is_invited(&self, now: Timestamp) -> bool {
-        self.invitation.as_ref().is_some_and(|invitation| now < invitation.expires)
-    }
-
-    /// A user without any role yet.
-    pub(super) fn new(created: Timestamp, by: Option<String>) -> Self {
-        Self { created, by, ..Self::default() }
-    }
-}
-
 /// The refusal for a user that does not exist.
 pub(super) fn no_user(name: &UserName) -> Rejection {
     RejectionCode::PersonNotFound.with(format!("there is no user `{name}`: `pm user list` lists them"))
 }
 
-impl State {
-    /// Everyone who can log in, with their roles.
-    pub fn users(&self) -> &Users {
-        &self.people
+/// Refuses a user beyond the limit, and a name that would be ambiguous in the audit log.
+pub(super) fn check_new_user(state: &State, name: &UserName) -> Result<(), Rejection> {
+    let is_taken = state.tokens.values().any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
+    if is_taken || name.as_str() == ADMINISTRATOR {
+        return Err(RejectionCode::Invalid.with(format!(
+            "a token is already called `{name}`, so the audit log would be ambiguous: \
+             revoke it first, or choose another name"
+        )));
     }
 
-    /// The roles of a user, including the roles of the user's groups.
-    pub fn grants_of(&self, user: &User) -> Vec<Grant> {
-        let group_grants = user.groups.iter().filter_map(|group| self.people.groups.get(group)).flatten();
-        let mut grants = Vec::new();
-        for grant in user.grants.iter().chain(group_grants) {
-            if !grants.contains(grant) {
-                grants.push(*grant);
-            }
-        }
-        grants
+    if state.people.persons.len() >= USERS_MAX {
+        return Err(RejectionCode::LimitExceeded
+            .with(format!("the cluster has {USERS_MAX} users, which is the limit: remove some")));
+    }
+    Ok(())
+}
+
+/// Adds a role. It replaces the role for the same scope, and the roles for deleted scopes are dropped.
+fn add_grant(state: &State, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
+    grants.retain(|existing| existing.scope != grant.scope && state.has_scope(existing.scope));
+    if grants.len() >= GRANTS_MAX {
+        return Err(RejectionCode::LimitExceeded.with(format!(
+            "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"
+        )));
+    }
+    grants.push(grant);
+    Ok(())
+}
+
+/// Ends a user's sessions at applications. For a group, ends all sessions, because routers do not know its members.
+fn end_application_sessions(change: &mut Transition<'_>, grantee: &Grantee) {
+    if !change.state.supports(Feature::Rules) {
+        return;
     }
 
-    /// Refuses a user beyond the limit, and a name that would be ambiguous in the audit log.
-    pub(super) fn check_new_user(&self, name: &UserName) -> Result<(), Rejection> {
-        let is_taken = self.tokens.values().any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
-        if is_taken || name.as_str() == ADMINISTRATOR {
-            return Err(RejectionCode::Invalid.with(format!(
-                "a token is already called `{name}`, so the audit log would be ambiguous: \
-                 revoke it first, or choose another name"
-            )));
-        }
-
-        if self.people.persons.len() >= USERS_MAX {
-            return Err(RejectionCode::LimitExceeded
-                .with(format!("the cluster has {USERS_MAX} users, which is the limit: remove some")));
-        }
-        Ok(())
+    change.state.people.revocations = change.state.people.revocations.saturating_add(1);
+    let is_supported = change.state.supports(Feature::RevokedVisitors);
+    let revoked = &mut change.state.people.revoked_users;
+    match grantee {
+        Grantee::Person(name) if is_supported => revoked.push(name.to_string()),
+        Grantee::Person(_) | Grantee::Group(_) => revoked.clear(),
     }
+    revoked.drain(..revoked.len().saturating_sub(REVOKED_USERS_MAX));
 
-    /// Adds a role. It replaces the role for the same scope, and the roles for deleted scopes are dropped.
-    fn add_grant(&self, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
-        grants.retain(|existing| existing.scope != grant.scope && self.has_scope(existing.scope));
-        if grants.len() >= GRANTS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"
-            )));
-        }
-        grants.push(grant);
-        Ok(())
+    // Marks the applications with rules as changed, so that their routes are updated.
+    let with_rules: Vec<ApplicationId> = change
+        .state
+        .table
+        .iter()
+        .filter(|(_, routes)| routes.values().any(Route::has_rules))
+        .map(|(id, _)| *id)
+        .collect();
+    for id in with_rules {
+        change.touch_application(id);
     }
 }

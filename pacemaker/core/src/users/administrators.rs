@@ -19,38 +19,36 @@ pub(super) enum Administrator<'a> {
     User(&'a UserName),
 }
 
-impl State {
-    fn administrators(&self) -> impl Iterator<Item = Administrator<'_>> {
-        let first = self.has_first_token().then_some(Administrator::First);
-        let tokens = self.tokens.values().filter(|token| {
-            let lasts = token.expires.is_none() && token.owner.is_none();
-            lasts && token.grant() == Grant::ALL
-        });
-        let users =
-            self.people.persons.iter().filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
+fn administrators(state: &State) -> impl Iterator<Item = Administrator<'_>> {
+    let first = has_first_token(state).then_some(Administrator::First);
+    let tokens = state.tokens.values().filter(|token| {
+        let lasts = token.expires.is_none() && token.owner.is_none();
+        lasts && token.grant() == Grant::ALL
+    });
+    let users =
+        state.people.persons.iter().filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
 
-        first
-            .into_iter()
-            .chain(tokens.map(|token| Administrator::Token(token.id)))
-            .chain(users.map(|(name, _)| Administrator::User(name)))
+    first
+        .into_iter()
+        .chain(tokens.map(|token| Administrator::Token(token.id)))
+        .chain(users.map(|(name, _)| Administrator::User(name)))
+}
+
+/// True while the cluster's first token is valid.
+pub fn has_first_token(state: &State) -> bool {
+    state.cluster.iter().flat_map(|cluster| cluster.tokens.values()).any(|role| *role == TokenRole::Administrator)
+}
+
+/// Refuses to remove the last administrator.
+pub(super) fn check_administrators_without(state: &State, removed: &Administrator<'_>) -> Result<(), Rejection> {
+    // Removing someone who is not an administrator changes nothing.
+    let is_administrator = administrators(state).any(|administrator| administrator == *removed);
+    if !is_administrator || administrators(state).any(|administrator| administrator != *removed) {
+        return Ok(());
     }
 
-    /// True while the cluster's first token is valid.
-    pub(super) fn has_first_token(&self) -> bool {
-        self.cluster.iter().flat_map(|cluster| cluster.tokens.values()).any(|role| *role == TokenRole::Administrator)
-    }
-
-    /// Refuses to remove the last administrator.
-    pub(super) fn check_administrators_without(&self, removed: &Administrator<'_>) -> Result<(), Rejection> {
-        // Removing someone who is not an administrator changes nothing.
-        let is_administrator = self.administrators().any(|administrator| administrator == *removed);
-        if !is_administrator || self.administrators().any(|administrator| administrator != *removed) {
-            return Ok(());
-        }
-
-        Err(RejectionCode::Busy.with(
-            "this would remove the last administrator: first create a token with the role `admin` that does not \
-             expire, or give the role to a user with a password",
-        ))
-    }
+    Err(RejectionCode::Busy.with(
+        "this would remove the last administrator: first create a token with the role `admin` that does not \
+         expire, or give the role to a user with a password",
+    ))
 }

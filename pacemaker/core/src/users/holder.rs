@@ -4,11 +4,10 @@ use common::id::TokenId;
 use common::time::Timestamp;
 use common::user::UserName;
 
-use super::rights::Rights;
-use super::tokens::ADMINISTRATOR;
 use crate::records::cluster::TokenRole;
 use crate::records::users::Grant;
 use crate::state::State;
+use crate::users::rights::{self, ADMINISTRATOR, Rights};
 
 /// The holder of a valid secret, and what it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,58 +28,56 @@ pub struct Holder {
     pub last_used: Option<Timestamp>,
 }
 
-impl State {
-    /// The holder of the secret with this SHA-256. None if it is unknown or belongs to a node.
-    pub fn holder(&self, hash: &str) -> Option<Holder> {
-        if let Some(token) = self.tokens.get(hash) {
-            let within = match &token.owner {
-                Some(owner) => Some(self.grants_of(self.people.persons.get(owner)?)),
-                None => None,
-            };
-            return Some(Holder {
-                token: Some(token.id),
-                name: token.name.clone(),
-                user: token.owner.clone(),
-                is_login: false,
-                rights: Rights { grants: vec![token.grant()], within },
-                expires: token.expires,
-                last_used: token.last_used,
-            });
-        }
-
-        if let Some(session) = self.people.sessions.get(hash) {
-            return Some(Holder {
-                expires: Some(session.expires),
-                last_used: session.last_used,
-                ..self.logged_in_user(&session.person, session.id)?
-            });
-        }
-
-        if let Some(key) = self.people.ssh_keys.get(hash) {
-            return Some(Holder { last_used: key.last_used, ..self.logged_in_user(&key.person, key.id)? });
-        }
-
-        (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
-            token: None,
-            name: ADMINISTRATOR.to_owned(),
-            user: None,
+/// The holder of the secret with this SHA-256. None if it is unknown or belongs to a node.
+pub fn holder(state: &State, hash: &str) -> Option<Holder> {
+    if let Some(token) = state.tokens.get(hash) {
+        let within = match &token.owner {
+            Some(owner) => Some(rights::grants_of(state, state.people.persons.get(owner)?)),
+            None => None,
+        };
+        return Some(Holder {
+            token: Some(token.id),
+            name: token.name.clone(),
+            user: token.owner.clone(),
             is_login: false,
-            rights: Rights::of(Grant::ALL),
-            expires: None,
-            last_used: None,
-        })
+            rights: Rights { grants: vec![token.grant()], within },
+            expires: token.expires,
+            last_used: token.last_used,
+        });
     }
 
-    /// A user who has logged in, with all of the user's rights.
-    fn logged_in_user(&self, name: &UserName, login: TokenId) -> Option<Holder> {
-        Some(Holder {
-            token: Some(login),
-            name: name.to_string(),
-            user: Some(name.clone()),
-            is_login: true,
-            rights: Rights { grants: self.grants_of(self.people.persons.get(name)?), within: None },
-            expires: None,
-            last_used: None,
-        })
+    if let Some(session) = state.people.sessions.get(hash) {
+        return Some(Holder {
+            expires: Some(session.expires),
+            last_used: session.last_used,
+            ..logged_in_user(state, &session.person, session.id)?
+        });
     }
+
+    if let Some(key) = state.people.ssh_keys.get(hash) {
+        return Some(Holder { last_used: key.last_used, ..logged_in_user(state, &key.person, key.id)? });
+    }
+
+    (state.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
+        token: None,
+        name: ADMINISTRATOR.to_owned(),
+        user: None,
+        is_login: false,
+        rights: Rights::of(Grant::ALL),
+        expires: None,
+        last_used: None,
+    })
+}
+
+/// A user who has logged in, with all of the user's rights.
+fn logged_in_user(state: &State, name: &UserName, login: TokenId) -> Option<Holder> {
+    Some(Holder {
+        token: Some(login),
+        name: name.to_string(),
+        user: Some(name.clone()),
+        is_login: true,
+        rights: Rights { grants: rights::grants_of(state, state.people.persons.get(name)?), within: None },
+        expires: None,
+        last_used: None,
+    })
 }

@@ -3,13 +3,13 @@
 use common::protocol::Feature;
 use common::rights::UserRole;
 
-use crate::records::users::{Grant, Scope};
+use crate::lookups::previews::preview_source;
+use crate::lookups::scopes::{self, describe_scope};
+use crate::records::users::{Grant, Scope, User};
 use crate::state::State;
 
-impl Grant {
-    /// Everything.
-    pub const ALL: Self = Self { role: UserRole::Admin, scope: Scope::Cluster };
-}
+/// The name of the bearer of the cluster's first tokens.
+pub const ADMINISTRATOR: &str = "administrator";
 
 /// The rights of a holder: any of the grants is sufficient, but the user who created a token must have the right too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,47 +49,48 @@ impl Rights {
     }
 }
 
-impl State {
-    /// True if the rights include the role for this scope.
-    pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
-        // Roles for an application also apply to its previews.
-        let original = match scope {
-            Scope::Application(id) if self.supports(Feature::Previews) => {
-                self.applications.get(&id).and_then(|application| self.preview_source(application))
-            }
-            Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,
-        };
+/// True if the rights include the role for this scope.
+pub fn allows(state: &State, rights: &Rights, role: UserRole, scope: Scope) -> bool {
+    // Roles for an application also apply to its previews.
+    let original = match scope {
+        Scope::Application(id) if state.supports(Feature::Previews) => {
+            state.applications.get(&id).and_then(|application| preview_source(state, application))
+        }
+        Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,
+    };
 
-        let covers = |granted| {
-            self.covers(granted, scope)
-                || original.is_some_and(|original| self.covers(granted, Scope::Application(original.id)))
-        };
+    let covers = |granted| {
+        scopes::covers(state, granted, scope)
+            || original.is_some_and(|original| scopes::covers(state, granted, Scope::Application(original.id)))
+    };
 
-        rights.all(|grants| grants.iter().any(|grant| grant.role >= role && covers(grant.scope)))
+    rights.all(|grants| grants.iter().any(|grant| grant.role >= role && covers(grant.scope)))
+}
+
+/// The roles of a user or a token, for the audit log.
+pub(super) fn describe_grants(state: &State, grants: &[Grant]) -> String {
+    let descriptions: Vec<String> = grants
+        .iter()
+        .map(|grant| {
+            let scope = describe_scope(state, grant.scope);
+            format!("the role `{}`{scope}", grant.role)
+        })
+        .collect();
+
+    if descriptions.is_empty() {
+        return "no role".to_owned();
     }
+    descriptions.join(" and ")
+}
 
-    /// True while the scope of a role exists.
-    pub(crate) fn has_scope(&self, scope: Scope) -> bool {
-        match scope {
-            Scope::Cluster => true,
-            Scope::Workspace(id) => self.workspaces.contains_key(&id),
-            Scope::Application(id) => self.applications.contains_key(&id),
+/// The roles of a user, including the roles of the user's groups.
+pub fn grants_of(state: &State, user: &User) -> Vec<Grant> {
+    let group_grants = user.groups.iter().filter_map(|group| state.people.groups.get(group)).flatten();
+    let mut grants = Vec::new();
+    for grant in user.grants.iter().chain(group_grants) {
+        if !grants.contains(grant) {
+            grants.push(*grant);
         }
     }
-
-    /// The roles of a user or a token, for the audit log.
-    pub(super) fn describe_grants(&self, grants: &[Grant]) -> String {
-        let descriptions: Vec<String> = grants
-            .iter()
-            .map(|grant| {
-                let scope = self.describe_scope(grant.scope);
-                format!("the role `{}`{scope}", grant.role)
-            })
-            .collect();
-
-        if descriptions.is_empty() {
-            return "no role".to_owned();
-        }
-        descriptions.join(" and ")
-    }
+    grants
 }

@@ -57,29 +57,21 @@ impl LogCommand for SetSecondFactor {
     }
 }
 
-impl SecondFactor {
-    pub(super) const fn feature(&self) -> Feature {
-        if self.recovery.is_empty() { Feature::SecondFactor } else { Feature::RecoveryCodes }
+/// Uses up the code of a login with the password, if the user has a second factor.
+pub(super) fn use_code(user: &mut User, code: Option<&SecondFactor>) -> Result<(), Rejection> {
+    let Some(factor) = &mut user.second_factor else {
+        return Ok(());
+    };
+
+    let recovery_code = code.and_then(|code| code.recovery.first());
+    if let Some(position) = factor.recovery.iter().position(|unused| Some(unused) == recovery_code) {
+        factor.recovery.remove(position);
+        return Ok(());
     }
-}
 
-impl User {
-    /// Uses up the code of a login with the password, if the user has a second factor.
-    pub(super) fn use_code(&mut self, code: Option<&SecondFactor>) -> Result<(), Rejection> {
-        let Some(factor) = &mut self.second_factor else {
-            return Ok(());
-        };
-
-        let recovery_code = code.and_then(|code| code.recovery.first());
-        if let Some(position) = factor.recovery.iter().position(|unused| Some(unused) == recovery_code) {
-            factor.recovery.remove(position);
-            return Ok(());
-        }
-
-        let code = code.filter(|code| code.key == factor.key && code.step > factor.step).ok_or_else(|| {
-            RejectionCode::LoginRefused.with("the code is missing or was already used: log in again with the next one")
-        })?;
-        factor.step = code.step;
-        Ok(())
-    }
+    let code = code.filter(|code| code.key == factor.key && code.step > factor.step).ok_or_else(|| {
+        RejectionCode::LoginRefused.with("the code is missing or was already used: log in again with the next one")
+    })?;
+    factor.step = code.step;
+    Ok(())
 }

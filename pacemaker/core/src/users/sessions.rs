@@ -18,6 +18,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{SecondFactor, Session, User};
 use crate::state::State;
 use crate::transition::Transition;
+use crate::users::{accounts, holder, rights, second_factor};
 
 /// How long used statements of the provider are remembered. This is longer than pacemakers accept a statement.
 const USED_CLAIMS_KEPT: Span = Span::seconds(20 * 60);
@@ -88,7 +89,7 @@ impl LogCommand for LogIn {
         let index = change.index();
         let state = &mut *change.state;
         let hash = self.hash.as_str();
-        if state.holder(hash).is_some() || state.token_role(hash).is_some() {
+        if holder::holder(state, hash).is_some() || state.token_role(hash).is_some() {
             return Err(login_rejection("a token already has this secret: create another one"));
         }
 
@@ -101,7 +102,7 @@ impl LogCommand for LogIn {
                 // A known user whose groups lost their roles gets an empty session instead of a refusal, so that the
                 // rights of the user's tokens end too.
                 let is_known = state.people.persons.contains_key(&name);
-                if !is_known && state.grants_of(&user).is_empty() {
+                if !is_known && rights::grants_of(state, &user).is_empty() {
                     return Err(without_roles(&name, &claims.groups));
                 }
                 let used_claims = &mut state.people.used_claims;
@@ -118,7 +119,7 @@ impl LogCommand for LogIn {
                     state.people.ssh_keys.retain(|_, key| key.person != name);
                 }
             }
-            Proof::Password(_) => user.use_code(self.code.as_ref())?,
+            Proof::Password(_) => second_factor::use_code(&mut user, self.code.as_ref())?,
         }
 
         if let Some(password) = &self.password {
@@ -130,7 +131,7 @@ impl LogCommand for LogIn {
         user.last_login = Some(now);
         state.people.persons.insert(name.clone(), user);
 
-        state.evict_sessions(&name, now);
+        evict_sessions(state, &name, now);
         let session = Session {
             id: TokenId(index.0),
             person: name,
@@ -179,7 +180,7 @@ impl LogIn {
                 self.person
             ))),
             None => {
-                state.check_new_user(&self.person)?;
+                accounts::check_new_user(state, &self.person)?;
                 Ok((self.person.clone(), User::new(now, None)))
             }
             // An invitation to an e-mail address is for its verified owner.
@@ -227,20 +228,18 @@ fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {
     login_rejection(format!("`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"))
 }
 
-impl State {
-    /// Removes expired sessions. If the user still has too many, also removes the least recently used session.
-    fn evict_sessions(&mut self, name: &UserName, now: Timestamp) {
-        let sessions = &mut self.people.sessions;
-        sessions.retain(|_, session| now < session.expires);
+/// Removes expired sessions. If the user still has too many, also removes the least recently used session.
+fn evict_sessions(state: &mut State, name: &UserName, now: Timestamp) {
+    let sessions = &mut state.people.sessions;
+    sessions.retain(|_, session| now < session.expires);
 
-        let user_sessions: Vec<_> = sessions.iter().filter(|(_, session)| session.person == *name).collect();
-        if user_sessions.len() < SESSIONS_PER_USER_MAX {
-            return;
-        }
+    let user_sessions: Vec<_> = sessions.iter().filter(|(_, session)| session.person == *name).collect();
+    if user_sessions.len() < SESSIONS_PER_USER_MAX {
+        return;
+    }
 
-        let oldest = user_sessions.iter().min_by_key(|(_, session)| session.last_used);
-        if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
-            sessions.remove(&hash);
-        }
+    let oldest = user_sessions.iter().min_by_key(|(_, session)| session.last_used);
+    if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
+        sessions.remove(&hash);
     }
 }

@@ -4,23 +4,20 @@
 //! as for any other token. So a session needs no entry in the log, and loses its rights together with its key.
 
 use common::digest::Digest;
-use common::id::{ApplicationName, ServiceName, TokenId, WorkspaceStub};
+use common::id::TokenId;
 use common::protocol::Feature;
-use common::rights::UserRole;
 use common::time::Timestamp;
 use common::user::UserName;
-use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use super::accounts::no_user;
-use super::rights::Rights;
 use crate::limits::SSH_KEYS_PER_USER_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::records::users::{Scope, SshKey};
+use crate::records::users::SshKey;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
+use crate::users::accounts::no_user;
 
 /// Adds a key to a user. Adding it again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +50,7 @@ impl LogCommand for AddSshKey {
             return Err(no_user(&self.person));
         }
 
-        match change.state.ssh_key(&self.fingerprint) {
+        match ssh_key(change.state, &self.fingerprint) {
             Some(key) if key.person == self.person => return Ok(Outcome::Done),
             Some(_) => {
                 let reason = "another user has this key: create one of your own with `ssh-keygen`";
@@ -107,55 +104,7 @@ impl LogCommand for RemoveSshKey {
     }
 }
 
-impl State {
-    /// The key with this fingerprint.
-    pub fn ssh_key(&self, fingerprint: &str) -> Option<&SshKey> {
-        self.people.ssh_keys.values().find(|key| key.fingerprint == fingerprint)
-    }
-
-    /// The service that `ssh -L` names as `SERVICE.APP` or `SERVICE.APP.WORKSPACE`, among the services that a user may
-    /// open. If several workspaces have such a service, the short form means the default workspace.
-    pub fn forwarded_service(
-        &self,
-        host: &str,
-        rights: &Rights,
-    ) -> Option<(&WorkspaceStub, &ApplicationName, &ServiceName)> {
-        let mut candidates = Vec::new();
-        for application in self.applications.values() {
-            let scope = Scope::Application(application.id);
-            if !self.allows(rights, UserRole::Developer, scope) {
-                continue;
-            }
-
-            let stub = &self.workspaces.get(&application.workspace)?.stub;
-            for service in &application.services {
-                let short = format!("{}.{}", service.name, application.name);
-                let names = [format!("{short}.{stub}"), short];
-                if names.iter().any(|name| name.eq_ignore_ascii_case(host)) {
-                    candidates.push((stub, &application.name, &service.name));
-                }
-            }
-        }
-
-        if candidates.len() > 1 {
-            candidates.retain(|(stub, ..)| stub.as_str() == DEFAULT_WORKSPACE);
-        }
-        candidates.pop()
-    }
-
-    /// The workspace of a user's SSH sessions: the only workspace in which the user has a role, or else the default.
-    pub fn session_workspace(&self, rights: &Rights) -> Option<WorkspaceStub> {
-        let mut granted = rights.grants.iter().map(|grant| self.scope_names(grant.scope).0);
-        if let Some(first) = granted.next().flatten()
-            && granted.all(|other| other.as_ref() == Some(&first))
-        {
-            return Some(first);
-        }
-
-        self.workspaces
-            .values()
-            .map(|workspace| &workspace.stub)
-            .min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE)
-            .cloned()
-    }
+/// The key with this fingerprint.
+pub fn ssh_key<'a>(state: &'a State, fingerprint: &str) -> Option<&'a SshKey> {
+    state.people.ssh_keys.values().find(|key| key.fingerprint == fingerprint)
 }

@@ -1,6 +1,5 @@
 //! Tokens of users and programs. The state only has the hash of each secret.
 
-use common::api::tokens::RESTORE_PREFIX;
 use common::digest::Digest;
 use common::id::TokenId;
 use common::protocol::Feature;
@@ -9,27 +8,21 @@ use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use super::administrators::Administrator;
 use crate::limits::{TOKENS_MAX, TOKENS_PER_USER_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::scopes::describe_scope;
 use crate::records::cluster::TokenRole;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{AccessToken, Grant, Scope};
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
+use crate::users::administrators::{self, Administrator, check_administrators_without};
+use crate::users::holder;
+use crate::users::rights::{self, ADMINISTRATOR};
 
 /// The ID that stands for the cluster's first tokens.
 const FIRST_TOKEN_ID: TokenId = TokenId(0);
-
-/// The name of the bearer of the cluster's first tokens.
-pub const ADMINISTRATOR: &str = "administrator";
-
-impl AccessToken {
-    pub(super) fn grant(&self) -> Grant {
-        Grant { role: self.role, scope: self.scope }
-    }
-}
 
 /// Creates a token. An administrator can create a token for anything, and a user can create one for a program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +50,7 @@ impl LogCommand for CreateToken {
             "created the token `{}` with the role `{}`{}",
             self.name,
             self.role,
-            state.describe_scope(self.scope)
+            describe_scope(state, self.scope)
         )))
     }
 
@@ -70,7 +63,7 @@ impl LogCommand for CreateToken {
         }
 
         let hash = self.hash.as_str();
-        if change.state.holder(hash).is_some() || change.state.token_role(hash).is_some() {
+        if holder::holder(change.state, hash).is_some() || change.state.token_role(hash).is_some() {
             return Err(RejectionCode::Invalid.with("a token already has this secret: use another secret"));
         }
 
@@ -140,7 +133,7 @@ impl LogCommand for RevokeToken {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let token = state.tokens.values().find(|token| token.id == self.token);
         let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| (token.name.as_str(), token.grant()));
-        let roles = state.describe_grants(&[grant]);
+        let roles = rights::describe_grants(state, &[grant]);
         let text = format!("revoked the token `{name}`, which had {roles}");
         Some(AuditMessage::access(text))
     }
@@ -148,7 +141,7 @@ impl LogCommand for RevokeToken {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
         let exists = match self.token {
-            FIRST_TOKEN_ID => state.has_first_token(),
+            FIRST_TOKEN_ID => administrators::has_first_token(state),
             id => state.tokens.values().any(|token| token.id == id),
         };
         if !exists {
@@ -160,7 +153,7 @@ impl LogCommand for RevokeToken {
             FIRST_TOKEN_ID => Administrator::First,
             id => Administrator::Token(id),
         };
-        state.check_administrators_without(&administrator)?;
+        check_administrators_without(state, &administrator)?;
 
         state.tokens.retain(|_, token| token.id != self.token);
         if self.token == FIRST_TOKEN_ID
@@ -200,39 +193,5 @@ impl LogCommand for RecordTokenUse {
             key.last_used = Some(now);
         }
         Ok(Outcome::Done)
-    }
-}
-
-/// The tokens of a cluster.
-#[derive(Clone, Debug)]
-pub struct TokenList {
-    /// All tokens, in the order of their IDs.
-    pub tokens: Vec<AccessToken>,
-    /// True if the cluster's first token is still valid.
-    pub has_first_token: bool,
-}
-
-impl State {
-    /// The token of a user or a program, by the SHA-256 of its secret.
-    pub fn access_token(&self, hash: &str) -> Option<&AccessToken> {
-        self.tokens.get(hash)
-    }
-
-    /// True for the token of `pm up --restore`. Only root on a pacemaker's machine can create it, because no user or
-    /// token can have the name of a node.
-    pub fn is_restore_token(&self, id: TokenId) -> bool {
-        self.tokens.values().any(|token| {
-            token.id == id
-                && token.name.starts_with(RESTORE_PREFIX)
-                && token.expires.is_some()
-                && token.by.as_ref().is_some_and(|by| by.starts_with("node "))
-        })
-    }
-
-    /// All tokens, and whether the cluster's first token is still valid.
-    pub fn access_tokens(&self) -> TokenList {
-        let mut tokens: Vec<AccessToken> = self.tokens.values().cloned().collect();
-        tokens.sort_by_key(|token| token.id);
-        TokenList { tokens, has_first_token: self.has_first_token() }
     }
 }

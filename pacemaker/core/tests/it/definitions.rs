@@ -35,12 +35,16 @@ use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
     Command, CreateWorkspace, Outcome, RecordBackup, RecordLoaded, RecordServices, RegisterNode, Rejection,
 };
-use pacemaker_core::data::DueOrder;
-use pacemaker_core::definition::Baseline;
+use pacemaker_core::data::backups;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::orders::OrderStage;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_core::records::definitions::Definition;
+use pacemaker_views::definition;
+use pacemaker_views::definition::baseline::Baseline;
+use pacemaker_views::services::service_work;
 
 use crate::generators::node;
 use crate::world::{Behaviour, World};
@@ -129,7 +133,7 @@ fn application<'a>(world: &'a World, workspace: &str) -> &'a Application {
 }
 
 fn definition(world: &World, workspace: &str) -> Definition {
-    world.state.definition(&stub(workspace), &hello())
+    definition::definition(&world.state, &stub(workspace), &hello())
 }
 
 /// The instance and process ID of each live process of a type in the current release.
@@ -203,7 +207,7 @@ fn finish(world: &mut World, job: JobId) -> JobState {
 fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
     let deadline = world.now.after(Span::seconds(60));
     while !condition(world) {
-        assert!(world.now < deadline, "stuck: {:#?}", world.state.jobs(None, None, 3));
+        assert!(world.now < deadline, "stuck: {:#?}", jobs::jobs(&world.state, None, None, 3));
         serve(world);
     }
 }
@@ -211,10 +215,10 @@ fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
 /// One step of the cluster and of its providers.
 fn serve(world: &mut World) {
     first_start::answer_searches(world, Some(&[]));
-    for due in world.state.pending_orders() {
+    for due in backups::pending_orders(&world.state) {
         advance_order(world, due);
     }
-    for work in world.state.service_work(Generation(0)) {
+    for work in service_work(&world.state, Generation(0)) {
         let record = RecordServices { job: work.job, credentials: service_credentials(&work.services) };
         world.apply(&Command::RecordServices(record)).unwrap();
     }

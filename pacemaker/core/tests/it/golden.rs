@@ -12,13 +12,17 @@ use common::id::NodeId;
 use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use pacemaker_core::crons::CronPlanner;
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::state::FormatError;
-use pacemaker_core::{State, plan};
+use pacemaker_core::{State, invariants};
+use pacemaker_views::crons::planner::CronPlanner;
+use pacemaker_views::crons::views::cron_runs;
+use pacemaker_views::plan::plan;
+use pacemaker_views::routes::table;
 
 use crate::crons::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::RunPhase;
 
 /// A snapshot in the first release's format, of a cluster with everything in it.
 const FORM_1: &[u8] = include_bytes!("golden/state-1.msgpack");
@@ -29,12 +33,12 @@ const FORM_1_WITH_CRONS: &[u8] = include_bytes!("golden/state-1-crons.msgpack");
 fn snapshot_in_the_first_format_still_loads() {
     let state: State = rmp_serde::from_slice(FORM_1).unwrap();
 
-    assert_eq!(state.invariants(), Vec::<String>::new());
+    assert_eq!(invariants::invariants(&state), Vec::<String>::new());
     assert!(state.is_initialized());
     assert_eq!(state.nodes().len(), 3);
     assert_eq!(state.applications().len(), 3);
-    assert!(!state.routes().routes.is_empty());
-    assert!(!state.jobs(None, None, 100).is_empty());
+    assert!(!table::routes(&state).routes.is_empty());
+    assert!(!jobs::jobs(&state, None, None, 100).is_empty());
 
     let reports = NodeReports { elected: Timestamp(u64::MAX), ..NodeReports::default() };
     assert!(plan(&state, &reports, Timestamp(u64::MAX)).len() < 256);
@@ -49,9 +53,9 @@ fn snapshot_with_crons_still_loads_and_they_keep_firing() {
 
     let state: State = rmp_serde::from_slice(FORM_1_WITH_CRONS).unwrap();
 
-    assert_eq!(state.invariants(), Vec::<String>::new());
+    assert_eq!(invariants::invariants(&state), Vec::<String>::new());
     let application = *state.applications().keys().next().unwrap();
-    let runs = state.cron_runs(application, None, None, 1_000);
+    let runs = cron_runs(&state, application, None, None, 1_000);
     for expected in [
         CronRunState::Waiting,
         CronRunState::Running,

@@ -1,7 +1,7 @@
 //! The rules for hung instances.
 
 use common::time::Span;
-use pacemaker_core::health::restart_delay;
+use pacemaker_views::health::hung::restart_delay;
 
 #[test]
 fn restart_delay_doubles_from_ten_seconds_to_about_ten_minutes() {

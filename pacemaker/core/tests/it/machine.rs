@@ -9,6 +9,7 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
+use pacemaker_core::State;
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     AbandonCronRuns, AbortJob, Act, AddDomain, AdoptProtocol, ApplyContext, Command, CommitPackage, CreateWorkspace,
@@ -16,14 +17,17 @@ use pacemaker_core::command::{
     PromoteVersion, RegisterNode, Rejection, RemoveDomain, RemoveNode, ReportCronRuns, Restart, ResumeCron, Rollback,
     Scale, StartCronRun, StartVersion, StopVersion, SuspendCron, UndrainNode, WeighVersion,
 };
-use pacemaker_core::crons::CronPlanner;
+use pacemaker_core::crons::reports;
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
-use pacemaker_core::{State, plan};
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::crons::decision::{CronReport, CronResult};
+use pacemaker_views::crons::planner::CronPlanner;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::plan::plan;
 
 use crate::generators::{CLUSTER_HOSTNAME, Op, RandomReport, Shape, Target, node, package};
 use crate::world::SETTINGS;
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::crons::{CronReport, CronResult};
 
 /// The core, with the commands and reports that it has received.
 #[derive(Clone, Debug)]
@@ -159,7 +163,7 @@ impl Machine {
     }
 
     fn abort(&self, number: u8) -> Option<Command> {
-        let jobs = self.state.jobs(None, None, usize::MAX);
+        let jobs = jobs::jobs(&self.state, None, None, usize::MAX);
         let job = jobs.get(usize::from(number) % jobs.len().max(1))?;
         Some(Command::AbortJob(AbortJob { job: job.id }))
     }
@@ -268,9 +272,7 @@ impl Machine {
     fn report_crons(&self, number: u8) -> Command {
         let results = [CronResult::Succeeded, CronResult::Failed, CronResult::TimedOut, CronResult::Lost];
         let runner = pacemaker(number);
-        let reports = self
-            .state
-            .cron_runs_of(runner)
+        let reports = reports::cron_runs_of(&self.state, runner)
             .filter(|run| !(run.id.0 + u64::from(number)).is_multiple_of(3))
             .map(|run| CronReport {
                 run: run.id,
@@ -306,7 +308,7 @@ impl Machine {
     /// Each instance does what its goal says, with a little luck decided by `progress`.
     fn follow_goals(&mut self, number: u8, progress: u8) {
         let node = self.node(number);
-        let assignment = self.state.assignment(node, 1).unwrap();
+        let assignment = assignment::assignment(&self.state, node, 1).unwrap();
         let instances = assignment.instances.iter().map(|assigned| self.advance(assigned, progress)).collect();
         let builds = assignment
             .builds

@@ -55,10 +55,11 @@ use common::application::VersionSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::routing_table::Route;
 use pacemaker_core::command::Outcome;
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::applications::view::application_view;
 
 use crate::generators::{instance_type, version_spec};
 use crate::world::World;
-use pacemaker_core::records::applications::VersionTarget;
 
 pub(crate) const MAIN: &str = "web.hello.default.cluster.test";
 
@@ -80,9 +81,7 @@ pub(crate) fn versions_in(route: &Route) -> Vec<u64> {
 }
 
 pub(crate) fn state_of(world: &World, target: VersionTarget) -> VersionState {
-    world
-        .state
-        .application_view(target.application, common::public_url::RouterPorts::plain(80))
+    application_view(&world.state, target.application, common::public_url::RouterPorts::plain(80))
         .unwrap()
         .versions
         .into_iter()

@@ -23,16 +23,20 @@ use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordPages,
     RegisterNode, Rejection,
 };
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
-use pacemaker_core::{Planner, State, plan};
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::cluster::ClusterSettings;
+use pacemaker_core::{State, invariants, recovery};
+use pacemaker_views::health::pages::due_pages;
+use pacemaker_views::plan::{Planner, plan};
+use pacemaker_views::plan_builder::reachability;
 
 pub(crate) use self::crons::Crons;
 pub(crate) use self::heart::{Behaviour, Heart};
 pub(crate) use self::router::Router;
 use crate::generators::{CLUSTER_HOSTNAME, node, package};
 use crate::random::Random;
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::cluster::ClusterSettings;
 
 /// The milliseconds by which one step advances the time.
 pub(crate) const STEP: u64 = 20;
@@ -178,7 +182,7 @@ impl World {
         self.index += 1;
         self.trace(|| format!("#{} {command:?}", self.index));
         let result = self.state.apply(command, &ctx);
-        let violations = self.state.invariants();
+        let violations = invariants::invariants(&self.state);
         assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
         result
     }
@@ -255,7 +259,7 @@ impl World {
             }
 
             self.pass_page_checks();
-            self.reports.remember_unreachable(&self.state, self.now);
+            reachability::remember_unreachable(&mut self.reports, &self.state, self.now);
             let actions = self.planner.plan(&self.state, &self.reports, self.now);
             let fresh_plan = plan(&self.state, &self.reports, self.now);
             assert_eq!(actions, fresh_plan, "what is remembered changes the plan");
@@ -289,7 +293,7 @@ impl World {
 
     /// Records that the front page of every new release works.
     fn pass_page_checks(&mut self) {
-        for due in self.state.due_pages() {
+        for due in due_pages(&self.state) {
             self.apply(&Command::RecordPages(RecordPages {
                 job: due.job,
                 stage: due.stage,
@@ -310,8 +314,8 @@ impl World {
     pub(crate) fn recover_from(&mut self, copy: State) {
         self.state = copy;
         self.index += 1_000_000_000;
-        self.state.supersede(Generation(self.index), Span(0));
-        let violations = self.state.invariants();
+        recovery::supersede(&mut self.state, Generation(self.index), Span(0));
+        let violations = invariants::invariants(&self.state);
         assert!(violations.is_empty(), "{violations:#?}");
 
         self.pending_reports.clear();
@@ -380,7 +384,7 @@ impl World {
             assert!(
                 self.now < end,
                 "not in {timeout} ms: {what}\njobs {:#?}\ninstances {:#?}\nplan {:#?}",
-                self.state.jobs(None, None, 3),
+                jobs::jobs(&self.state, None, None, 3),
                 self.state.instances().values().collect::<Vec<_>>(),
                 plan(&self.state, &self.reports, self.now),
             );

@@ -13,8 +13,8 @@ use common::node::Node;
 use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_client::Comparison;
-use pacemaker_core::notifications::MachineProblem;
 use pacemaker_raft::peer::{PeerResponse, Request};
+use pacemaker_views::notifications::alerts::MachineProblem;
 use parking_lot::Mutex;
 
 use super::Members;

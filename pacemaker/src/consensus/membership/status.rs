@@ -16,8 +16,9 @@ use host::{free_bytes, used_bytes};
 use node::tls::{Tls, wall_clock};
 use pacemaker_client::Comparison;
 use pacemaker_core::State;
-use pacemaker_core::notifications::MachineProblem;
 use pacemaker_raft::peer::{Group, Member, MemberStatus, PeerResponse, Request};
+use pacemaker_views::data::risks;
+use pacemaker_views::notifications::alerts::MachineProblem;
 
 use super::faults::Findings;
 use super::machines::{MachineChecker, MachineChecks, PINGS};
@@ -112,7 +113,7 @@ impl Members {
         let findings = Findings { status: &status, nodes: &nodes, checks: &checks };
         let mut problems = problems_of_group(&group, &findings, &statuses, wall_clock());
         let has_shrunk_to_one = group.voters().len() == 1 && removed.len() > 1;
-        if has_shrunk_to_one && self.replica.read(State::expects_redundancy) {
+        if has_shrunk_to_one && self.replica.read(risks::expects_redundancy) {
             problems.push(MachineProblem::general(
                 "Only one pacemaker is left: if it fails, nothing can be changed. \
                  Add two with `pm cluster token --roles pacemaker,heart,router`.",

@@ -9,10 +9,14 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
-use pacemaker_core::data::{ArchiveEvent, DueOrder, NO_SPACE};
+use pacemaker_core::data::archives::ArchiveEvent;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::{Archive, LogHead};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
+use pacemaker_views::data::archives::plans::{archived_bytes, files_to_merge, is_full};
+use pacemaker_views::data::backups::nightly::NO_SPACE;
 
 use crate::data::BackupRunner;
 use crate::data::gzip::compress;
@@ -95,7 +99,7 @@ impl BackupRunner {
         let Some((after, chain)) = archive.head.clone().filter(is_behind).zip(archive.chains.last()) else {
             return Ok(false);
         };
-        if archive.is_full() {
+        if is_full(&archive) {
             return Err(io::Error::other("the archive is full until a base backup succeeds"));
         }
         self.check_archive_space().await?;
@@ -108,7 +112,7 @@ impl BackupRunner {
         };
         let head = head_at(reader, state).await?;
 
-        let merged = archive.files_to_merge().to_vec();
+        let merged = files_to_merge(&archive).to_vec();
         let merges = !merged.is_empty();
         let log = compress(reader.log(after.position..state.position));
         let bytes = self.read_files(merged).chain(log).boxed();
@@ -121,7 +125,7 @@ impl BackupRunner {
 
     /// Refuses more files if the archives have a quarter of the space that they could have on this pacemaker.
     pub(super) async fn check_archive_space(&self) -> io::Result<()> {
-        let bytes_on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| state.archived_bytes());
+        let bytes_on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| archived_bytes(state));
         let Some(used) = self.context.read(bytes_on_pacemakers) else {
             return Ok(());
         };
@@ -137,7 +141,7 @@ impl BackupRunner {
     }
 
     pub(crate) fn archive(&self, (application, service): &ServiceKey) -> Archive {
-        let archive = |state: &State| Some(state.backups_of(*application, service)?.archive.clone());
+        let archive = |state: &State| Some(copies::backups_of(state, *application, service)?.archive.clone());
         self.context.read(archive).unwrap_or_default()
     }
 

@@ -7,7 +7,8 @@ use std::io;
 
 use common::protocol::Feature;
 use pacemaker_core::State;
-use pacemaker_core::data::ArchiveEvent;
+use pacemaker_core::data::archives::{self, ArchiveEvent};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::archives::Chain;
 
@@ -28,11 +29,12 @@ impl BackupRunner {
 
         let mut chains = read_chains(&self.open(bucket)?, &self.context.sealer, &object).await?;
         self.context.read(|state| {
-            chains
-                .retain(|chain| chain.files.iter().all(|file| state.check_stored(&file.content, &file.place).is_ok()));
+            chains.retain(|chain| {
+                chain.files.iter().all(|file| backups::check_stored(state, &file.content, &file.place).is_ok())
+            });
         });
 
-        if self.archive(key).is_behind(&chains) {
+        if archives::is_behind(&self.archive(key), &chains) {
             self.record_event(key, ArchiveEvent::Found(chains)).await?;
         }
         Ok(())

@@ -16,6 +16,8 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, OrderRecovery, RecordRecovery};
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::Chain;
+use pacemaker_views::data::archives::recovery;
+use pacemaker_views::toolchains::servers;
 
 use crate::data::client::{InputFailure, not_started, output};
 use crate::data::waiting::with_permit;
@@ -49,7 +51,7 @@ impl Duty for Recoveries {
     type Task = PendingRecovery;
 
     fn due(&mut self, state: &State) -> Vec<(RecoveryKey, PendingRecovery)> {
-        let recoveries = state.pending_recoveries().into_iter().map(|order| {
+        let recoveries = recovery::pending_recoveries(state).into_iter().map(|order| {
             let key = RecoveryKey { application: order.application, service: order.service.clone(), to: order.to };
             (key, PendingRecovery { order, failure_count: 0 })
         });
@@ -58,7 +60,7 @@ impl Duty for Recoveries {
 
     async fn attempt(&self, pending: &mut PendingRecovery) -> AttemptOutcome {
         let PendingRecovery { order, failure_count } = pending;
-        let is_aborted = |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
+        let is_aborted = |state: &State| (!recovery::pending_recoveries(state).contains(order)).then_some(());
         let outcome = tokio::select! {
             biased;
             () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
@@ -130,10 +132,11 @@ fn plan(
     chain: &Chain,
     failure_count: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
-    let (tools, capable_nodes) = match state.postgres_toolchain(order.application, &order.service, chain.major) {
-        Some((tool, nodes)) => (vec![tool], nodes),
-        None => (Vec::new(), state.replay_nodes(order, chain.major)),
-    };
+    let (tools, capable_nodes) =
+        match servers::postgres_toolchain(state, order.application, &order.service, chain.major) {
+            Some((tool, nodes)) => (vec![tool], nodes),
+            None => (Vec::new(), recovery::replay_nodes(state, order, chain.major)),
+        };
     let chosen_node = capable_nodes.iter().cycle().nth(failure_count).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one",

@@ -10,10 +10,12 @@ use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
-use pacemaker_core::data::{DueOrder, NO_SPACE, NightlyUsage};
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::data::backups::nightly::{self, NO_SPACE, NightlyUsage, nightly_usage};
 
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
@@ -41,7 +43,7 @@ impl BackupRunner {
             let buckets = state.buckets();
             let number = buckets.current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
-            let (workspace, name) = state.scope_names(Scope::Application(due.application));
+            let (workspace, name) = scope_names(state, Scope::Application(due.application));
             let bucket = buckets.known.get(&number)?.clone();
             let cluster = state.cluster()?.id.to_owned();
             Some((number, bucket, cluster, format!("{}/{}", workspace?, name?)))
@@ -125,7 +127,7 @@ impl BackupRunner {
             return None;
         }
 
-        let usage = self.context.read(|state| state.nightly_usage(due.application, &due.service))?;
+        let usage = self.context.read(|state| nightly_usage(state, due.application, &due.service))?;
         let store = self.packages.store.clone();
         let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await.ok()??;
         Some((usage, usage.budget(free)))
@@ -138,7 +140,7 @@ impl BackupRunner {
             return;
         };
 
-        let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
+        let surplus = |state: &State| nightly::surplus_backups(state, usage.total.saturating_sub(budget));
         for backup in self.context.read(surplus) {
             let application = backup.application;
             let service = &backup.service;

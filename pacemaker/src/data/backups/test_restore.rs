@@ -12,9 +12,10 @@ use common::protocol::Feature;
 use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTestRestore};
-use pacemaker_core::data::{DueOrder, DueTest};
+use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::orders::BackupOrder;
+use pacemaker_views::data::backups::test_restores::{self, DueTest};
 use tokio::time::Instant;
 
 use crate::data::restores::RestoreResource;
@@ -50,7 +51,7 @@ impl Duty for TestRestores {
         let now = replica.now();
         let earlier_failures = std::mem::take(failures);
 
-        for due in replica.read(|state| state.due_tests(now)) {
+        for due in replica.read(|state| test_restores::due_tests(state, now)) {
             let Some(test) = self.0.try_test(&due).await else {
                 continue;
             };
@@ -92,7 +93,7 @@ impl BackupRunner {
 
         let transfer = Transfer::new(application, service, &self.context).ok()?;
         let replica = &self.context.replica;
-        let must_give_way = |state: &State| (!state.may_test(application, service)).then_some(());
+        let must_give_way = |state: &State| (!test_restores::may_test(state, application, service)).then_some(());
         let started = Instant::now();
         let outcome = tokio::select! {
             biased;

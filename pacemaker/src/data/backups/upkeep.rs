@@ -8,8 +8,14 @@ use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects};
-use pacemaker_core::data::{BackupTask, DueOrder};
-use pacemaker_core::services::CleanupKind;
+use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::copies;
+use pacemaker_core::services::cleanup::CleanupKind;
+use pacemaker_views::data::backups::nightly::due_nightly;
+use pacemaker_views::data::backups::plans::due_backups;
+use pacemaker_views::data::backups::replaced::{discarded_data, expired_backups};
+use pacemaker_views::data::backups::{buckets, has_expired_final_backups};
 
 use crate::data::waiting::with_permit;
 use crate::data::{Attempt, BackupRunner};
@@ -81,7 +87,7 @@ impl Duty for Discards {
             service: due.service.clone(),
             order_number: due.order.order,
         };
-        state.discarded_data().into_iter().map(|due| (key(&due), due)).collect()
+        discarded_data(state).into_iter().map(|due| (key(&due), due)).collect()
     }
 
     async fn attempt(&self, due: &mut DueOrder) -> AttemptOutcome {
@@ -89,7 +95,8 @@ impl Duty for Discards {
         let service = &due.service;
         let order_number = due.order.order;
         let is_due = |state: &State| {
-            state.backups_of(application, service).is_some_and(|backups| backups.discarded.contains(&order_number))
+            copies::backups_of(state, application, service)
+                .is_some_and(|backups| backups.discarded.contains(&order_number))
         };
         if !self.0.context.read(is_due) {
             return AttemptOutcome::Done;
@@ -115,17 +122,17 @@ impl BackupRunner {
     async fn follow_plans(&self) {
         let replica = &self.context.replica;
         let now = replica.now();
-        for expired in replica.read(|state| state.expired_backups(now)) {
+        for expired in replica.read(|state| expired_backups(state, now)) {
             self.propose_or_log(Command::DeleteBackup(expired)).await;
         }
-        if replica.read(|state| state.has_expired_final_backups(now)) {
+        if replica.read(|state| has_expired_final_backups(state, now)) {
             self.propose_or_log(Command::ExpireFinalBackups(ExpireFinalBackups {})).await;
         }
 
         let utc_offset = jiff::Zoned::now().offset().seconds();
         let due_services = replica.read(|state| {
-            let mut services = state.due_backups(now);
-            services.extend(state.due_nightly(now, utc_offset));
+            let mut services = due_backups(state, now);
+            services.extend(due_nightly(state, now, utc_offset));
             services
         });
         for (application, service) in due_services {
@@ -136,7 +143,7 @@ impl BackupRunner {
 
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
     pub(crate) async fn sweep(self) {
-        let abandoned = self.context.read(State::abandoned_objects);
+        let abandoned = self.context.read(buckets::abandoned_objects);
         for (bucket, keys) in abandoned {
             if let Err(error) = self.delete_objects(bucket, keys).await {
                 tracing::warn!(bucket, %error, "could not delete old backups from a bucket; trying again in an hour");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
+use pacemaker_views::data::moves::draining;
 use tokio::time::Instant;
 
 use crate::data::BackupRunner;
@@ -49,7 +50,7 @@ impl Duty for DataDrains {
         state
             .applications()
             .values()
-            .filter(|owner| state.drained_node_of(owner).is_some())
+            .filter(|owner| draining::drained_node_of(state, owner).is_some())
             .map(|owner| (owner.id, departure(owner.id)))
             .collect()
     }
@@ -59,8 +60,8 @@ impl Duty for DataDrains {
         let id = departure.application;
         let status = runner.context.read(|state| {
             let owner = state.applications().get(&id)?;
-            match state.drained_node_of(owner) {
-                Some(node) if state.has_manual_move_from(node) => Some(DepartureStatus::BehindManualMove),
+            match draining::drained_node_of(state, owner) {
+                Some(node) if draining::has_manual_move_from(state, node) => Some(DepartureStatus::BehindManualMove),
                 Some(_) => Some(DepartureStatus::Due),
                 None => owner.orders().any(|order| order.moves().is_some()).then_some(DepartureStatus::Moving),
             }
@@ -84,7 +85,9 @@ impl DataDrains {
         departure.tried.retain(|(_, at)| at.elapsed() < RETRY_DELAY);
         let tried: Vec<NodeId> = departure.tried.iter().map(|(node, _)| *node).collect();
         let node = runner.node_for_files(application, &tried).await;
-        let Some(command) = node.and_then(|node| runner.context.read(|state| state.move_of(application, node))) else {
+        let Some(command) =
+            node.and_then(|node| runner.context.read(|state| draining::move_of(state, application, node)))
+        else {
             return;
         };
 

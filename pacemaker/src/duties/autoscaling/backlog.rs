@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use pacemaker_client::{Connections, Waker};
-use pacemaker_core::applications::autoscale::{BacklogSource, ScaledType};
+use pacemaker_views::scaling::autoscale::{BacklogSource, ScaledType};
 use tokio::time::timeout;
 
 use super::DECISION_INTERVAL;

@@ -10,9 +10,9 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
 use node::tls::wall_clock;
-use pacemaker_core::certificates::DueCertificate;
 use pacemaker_core::command::{Command, KeepCertificate, RecordCertificateFailure};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
+use pacemaker_views::certificates::due::{DueCertificate, due_certificate, router_addresses};
 use tokio::time::timeout;
 
 use super::dns::DnsEditor;
@@ -74,7 +74,7 @@ impl CertificateIssuer {
     pub(super) async fn ensure_certificate(&self, name: &str) -> bool {
         let now = wall_clock();
         let needed =
-            self.context.read(|state| state.certificates().authority.clone().zip(state.due_certificate(name, now)));
+            self.context.read(|state| state.certificates().authority.clone().zip(due_certificate(state, name, now)));
         let Some((authority, due)) = needed else {
             return true;
         };
@@ -156,7 +156,7 @@ impl CertificateIssuer {
     async fn resolve(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
         let (cluster, routers) = self.context.read(|state| {
             let cluster = state.cluster().map(|cluster| cluster.id.to_owned());
-            (cluster.unwrap_or_default(), state.router_addresses())
+            (cluster.unwrap_or_default(), router_addresses(state))
         });
         (resolve(name, port, &cluster).await, routers)
     }
@@ -239,7 +239,7 @@ impl CertificateIssuer {
 
         let now = wall_clock();
         let is_due_again = self.context.read(|state| {
-            state.certificates().authority.as_ref() == Some(authority) && state.due_certificate(name, now).is_some()
+            state.certificates().authority.as_ref() == Some(authority) && due_certificate(state, name, now).is_some()
         });
         if is_due_again {
             let delay = Span(until.since(from).0 / 8);

@@ -13,8 +13,9 @@ use common::time::Span;
 use futures_util::future::BoxFuture;
 use http::Method;
 use node::dialer::Stream;
-use pacemaker_core::crons::{CronCall, CronTarget};
-use pacemaker_core::records::crons::CronResult;
+use pacemaker_core::records::crons::decision::CronResult;
+use pacemaker_views::crons::calls::{CronCall, CronTarget};
+use pacemaker_views::routes::table::sleep_of;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -240,7 +241,7 @@ impl CronCaller {
 
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
     async fn wake(&self, target: CronTarget) -> Option<Duration> {
-        let sleep = self.context.read(|state| state.sleep_of(target.instance))?;
+        let sleep = self.context.read(|state| sleep_of(state, target.instance))?;
         let waker = self.one_offs.waker();
         waker.wake(target.instance, target.address, &sleep).await;
         Some(renewal(sleep.after).duration())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::id::{InstanceId, RunId};
-use pacemaker_core::crons::CronTarget;
+use pacemaker_views::crons::calls::CronTarget;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The number of this pacemaker's current calls for each instance; clones share their state.

@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use common::id::{NodeId, RunId};
 use common::time::{Span, Timestamp};
-use pacemaker_core::records::crons::{CronReport, CronResult, CronRun, RunPhase};
+use pacemaker_core::crons::reports;
+use pacemaker_core::records::crons::decision::{CronReport, CronResult};
+use pacemaker_core::records::crons::{CronRun, RunPhase};
 use pacemaker_raft::Replica;
+use pacemaker_views::crons::views::cron_run;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
@@ -149,8 +152,7 @@ impl InFlight {
         self.drop_ended(replica, me);
 
         let orphans = replica.read(|state| {
-            state
-                .cron_runs_of(me)
+            reports::cron_runs_of(state, me)
                 .filter(|run| !self.runs.contains_key(&run.id))
                 .map(|run| (run.id, run.attempts))
                 .collect::<Vec<_>>()
@@ -181,7 +183,7 @@ impl InFlight {
         let ended = replica.read(|state| {
             attempts
                 .filter_map(|(run, running)| {
-                    let reason = end_reason(state.cron_run(*run), running.attempt, me)?;
+                    let reason = end_reason(cron_run(state, *run), running.attempt, me)?;
                     Some((*run, reason, running))
                 })
                 .collect::<Vec<_>>()

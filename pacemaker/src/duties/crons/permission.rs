@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use common::id::NodeId;
-use pacemaker_core::records::crons::CronGrant;
+use pacemaker_core::records::crons::decision::CronGrant;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::crons::calls::cron_call;
 
 use super::stopwatch::Stopwatch;
 
@@ -50,7 +51,7 @@ impl Permission {
     /// True if the state has the attempt as running here, and some of its time is left.
     fn is_still_wanted(&self) -> bool {
         let me = NodeId(self.proposer.local_id());
-        let call = self.replica.read(|state| state.cron_call(self.grant, me));
+        let call = self.replica.read(|state| cron_call(state, self.grant, me));
         call.is_some_and(|call| !self.recorded.time_left(call.timeout).is_zero())
     }
 }

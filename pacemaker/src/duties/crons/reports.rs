@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::id::NodeId;
 use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
-use pacemaker_core::records::crons::CronReport;
+use pacemaker_core::records::crons::decision::CronReport;
 use pacemaker_raft::Proposer;
 use tokio::sync::{mpsc, oneshot};
 

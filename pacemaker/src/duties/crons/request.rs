@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue, Method, Request};
 use http_body_util::Empty;
-use pacemaker_core::crons::BasicCredentials;
+use pacemaker_views::crons::calls::BasicCredentials;
 
 /// The number of the run, which is the same for all its attempts.
 const RUN_HEADER: HeaderName = HeaderName::from_static("pm-cron-run");

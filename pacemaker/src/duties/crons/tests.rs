@@ -7,14 +7,14 @@ use common::id::{ApplicationId, InstanceId, RunId, VersionNumber};
 use common::secret::Secret;
 use common::time::Span;
 use pacemaker_client::Connections;
-use pacemaker_core::crons::{CronCall, CronTarget};
+use pacemaker_core::records::crons::decision::CronResult;
+use pacemaker_views::crons::calls::{CronCall, CronTarget};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use super::*;
 use crate::auth::sealing::Sealer;
-use pacemaker_core::records::crons::CronResult;
 
 fn key() -> CronKey {
     "web/cron".parse().unwrap()

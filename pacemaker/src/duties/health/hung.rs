@@ -6,7 +6,9 @@ use std::time::Duration;
 use common::id::{ApplicationId, InstanceId};
 use futures_util::future::join_all;
 use pacemaker_core::State;
-use pacemaker_core::health::{HangSuspect, PageSource, restart_delay};
+use pacemaker_core::health::watch::watch_of;
+use pacemaker_views::health::PageSource;
+use pacemaker_views::health::hung::{self, HangSuspect, restart_delay};
 use tokio::time::Instant;
 
 use super::Examiner;
@@ -39,7 +41,7 @@ impl Duty for HungInstances {
     async fn attempt(&self, restarts: &mut Self::Task) -> AttemptOutcome {
         // This fails only if the leadership is lost, which also ends this duty.
         let reports = self.0.leader.local_reports().await.unwrap_or_default();
-        let mut suspects = self.0.replica.read(|state| state.hang_suspects(&reports));
+        let mut suspects = self.0.replica.read(|state| hung::hang_suspects(state, &reports));
         restarts.retain(|_, recent| recent.last_at.elapsed() < FORGET_AFTER);
         suspects.retain(|id, _| {
             restarts.get(id).is_none_or(|recent| recent.last_at.elapsed() >= restart_delay(recent.count).duration())
@@ -65,7 +67,7 @@ impl HungInstances {
             }
 
             let reason = format!("it hung: it answered no request for {silence}, nor `GET /` afterwards");
-            let watch = self.0.replica.read(|state| state.watch_of(id));
+            let watch = self.0.replica.read(|state| watch_of(state, id));
             if let Some(watch) = watch
                 && watch.version == source.backend.version
                 && self.0.is_baseline_better(id).await
@@ -89,7 +91,7 @@ impl Duty for RollbackBlockers {
     const POLL_DELAY: Duration = Duration::from_millis(500);
 
     fn due(&mut self, state: &State) -> Vec<(InstanceId, Self::Task)> {
-        state.rollback_blockers().into_iter().map(|source| (source.backend.instance, Some(source))).collect()
+        hung::rollback_blockers(state).into_iter().map(|source| (source.backend.instance, Some(source))).collect()
     }
 
     async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {

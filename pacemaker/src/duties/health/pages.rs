@@ -7,7 +7,8 @@ use common::id::{InstanceTypeName, JobId};
 use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordPages};
-use pacemaker_core::health::{DuePages, PagePair, PageSource, grace_period};
+use pacemaker_views::health::PageSource;
+use pacemaker_views::health::pages::{DuePages, PagePair, due_pages, grace_period};
 use tokio::time::Instant;
 
 use super::Examiner;
@@ -26,7 +27,7 @@ impl Duty for PageChecks {
     const POLL_DELAY: Duration = Duration::from_millis(10);
 
     fn due(&mut self, state: &State) -> Vec<(JobId, DuePages)> {
-        state.due_pages().into_iter().map(|due| (due.job, due)).collect()
+        due_pages(state).into_iter().map(|due| (due.job, due)).collect()
     }
 
     async fn attempt(&self, due: &mut DuePages) -> AttemptOutcome {

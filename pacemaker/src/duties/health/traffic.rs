@@ -10,11 +10,12 @@ use common::statistics::{PeriodMetrics, Window};
 use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::applications::weights::{WINDOW, more_errors};
 use pacemaker_core::command::{Command, RecordTrouble};
-use pacemaker_core::notifications::Traffic;
+use pacemaker_core::health::watch::watch_of;
 use pacemaker_core::records::health::ReleaseWatch;
 use pacemaker_raft::Replica;
+use pacemaker_views::notifications::figures::Traffic;
+use pacemaker_views::releases::weights::verdict::{WINDOW, more_errors};
 
 use super::Examiner;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -132,7 +133,7 @@ impl Duty for ReleaseWatches {
     const POLL_DELAY: Duration = WATCH_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Self::Task)> {
-        state.applications().keys().filter_map(|id| Some((*id, (*id, state.watch_of(*id)?)))).collect()
+        state.applications().keys().filter_map(|id| Some((*id, (*id, watch_of(state, *id)?)))).collect()
     }
 
     async fn attempt(&self, &mut (id, watch): &mut Self::Task) -> AttemptOutcome {

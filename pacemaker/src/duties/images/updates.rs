@@ -10,9 +10,10 @@ use host::Backoff;
 use node::registry::RemoteImage;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy};
-use pacemaker_core::notifications::Alert;
+use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::applications::{Application, VersionGoal};
 use pacemaker_raft::Proposer;
+use pacemaker_views::notifications::alerts::image_update_alert;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -153,7 +154,7 @@ impl ImageUpdates {
                     Some(check) => (check.failure_count, check.reason.as_deref()?),
                     None => (0, "The last check failed."),
                 };
-                let alert = state.image_update_alert(id, reason)?;
+                let alert = image_update_alert(state, id, reason)?;
                 let is_reported = incidents.contains_key(&alert.notification.cause);
                 (is_reported || failure_count >= FAILURES_THRESHOLD).then_some(alert)
             })

@@ -10,9 +10,13 @@ use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordIncidents};
-use pacemaker_core::notifications::{Alert, disk_forecast, forecast_cause};
+use pacemaker_core::notifications::alert::Alert;
+use pacemaker_core::notifications::{self, incidents};
 use pacemaker_core::records::users::Scope;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::log_drains::has_log_drains;
+use pacemaker_views::notifications::figures::{self, disk_forecast, forecast_cause};
+use pacemaker_views::notifications::{alerts, endings, reminder};
 use tokio::time::Instant;
 
 use crate::consensus::membership::Members;
@@ -111,7 +115,7 @@ impl MonitorState {
     /// Remembers how the present problems differ from the recorded problems, and returns the differences that have
     /// settled.
     fn track_changes(&mut self, state: &State, now: Instant) -> RecordIncidents {
-        let mut alerts = state.alerts(wall_clock());
+        let mut alerts = alerts::alerts(state, wall_clock());
         // The requests to an application that is down fail for the same reason.
         let unhealthy: BTreeSet<Scope> = alerts
             .iter()
@@ -136,7 +140,7 @@ impl MonitorState {
         let over = incidents
             .iter()
             .filter(|(cause, _)| !causes.contains(cause) && !self.unknown_causes.contains(*cause))
-            .filter(|(cause, _)| !state.is_undecided(cause, &self.served))
+            .filter(|(cause, _)| !endings::is_undecided(state, cause, &self.served))
             .filter(|&(cause, incident)| {
                 incident.event.is_some() || track(PendingChange::Ended(cause.clone())) >= settle_time
             })
@@ -145,7 +149,7 @@ impl MonitorState {
             .collect();
         let present = alerts
             .iter()
-            .filter(|alert| !state.unnotified(alert).is_empty())
+            .filter(|alert| !incidents::unnotified(state, alert).is_empty())
             .filter(|alert| {
                 alert.event.is_some() || track(PendingChange::Began(alert.notification.cause.clone())) >= settle_time
             })
@@ -180,8 +184,11 @@ impl Sources {
     }
 
     async fn machine_alerts(&self) -> Vec<Alert> {
-        let is_wanted =
-            |state: &State| state.channels().any(|(_, channel)| state.concerns(&channel.subscription, Scope::Cluster));
+        let is_wanted = |state: &State| {
+            state
+                .channels()
+                .any(|(_, channel)| notifications::channels::concerns(state, &channel.subscription, Scope::Cluster))
+        };
         if !self.replica.read(is_wanted) {
             return Vec::new();
         }
@@ -192,26 +199,29 @@ impl Sources {
         let now = self.replica.now();
 
         self.replica.read(|state| {
-            let mut alerts = state.machine_alerts(&problems.unwrap_or_default());
-            alerts.extend(reports.and_then(|reports| state.outdated_alert(&reports, now)));
+            let mut alerts = alerts::machine_alerts(state, &problems.unwrap_or_default());
+            alerts.extend(reports.and_then(|reports| reminder::outdated_alert(state, &reports, now)));
             alerts
         })
     }
 
     async fn log_drain_alerts(&self) -> Vec<Alert> {
-        if !self.replica.read(State::has_log_drains) {
+        if !self.replica.read(has_log_drains) {
             return Vec::new();
         }
         // This fails only if the leadership is lost, which also ends this duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();
-        self.replica.read(|state| state.log_drain_alerts(&reports))
+        self.replica.read(|state| figures::log_drain_alerts(state, &reports))
     }
 
     /// The alerts about requests, and the applications that had any.
     async fn traffic_alerts(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
         let traffic_by_application = crate::duties::health::recent_traffic(&self.statistics, &self.replica).await;
         let alerts = self.replica.read(|state| {
-            traffic_by_application.iter().filter_map(|(id, traffic)| state.traffic_alert(*id, *traffic)).collect()
+            traffic_by_application
+                .iter()
+                .filter_map(|(id, traffic)| figures::traffic_alert(state, *id, *traffic))
+                .collect()
         });
         (alerts, traffic_by_application.into_keys().collect())
     }

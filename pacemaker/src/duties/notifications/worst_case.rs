@@ -9,10 +9,11 @@ use common::id::ChannelId;
 use common::time::Timestamp;
 use futures_util::future::join_all;
 use node::tls::wall_clock;
-use pacemaker_core::State;
 use pacemaker_core::records::notifications::{Delivery, Heartbeat};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::{State, notifications};
 use pacemaker_raft::Proposer;
+use pacemaker_views::notifications::channels;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -42,7 +43,7 @@ impl Duty for OutageMonitor {
     const POLL_DELAY: Duration = CHECK_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        if state.due_heartbeat().is_some() { vec![((), ())] } else { Vec::new() }
+        if channels::due_heartbeat(state).is_some() { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
@@ -50,7 +51,7 @@ impl Duty for OutageMonitor {
         if self.proposer.barrier_as_leader().await.is_err() {
             return AttemptOutcome::Done;
         }
-        let Some(heartbeat) = self.sender.replica.read(|state| state.due_heartbeat().cloned()) else {
+        let Some(heartbeat) = self.sender.replica.read(|state| channels::due_heartbeat(state).cloned()) else {
             return AttemptOutcome::Done;
         };
 
@@ -104,7 +105,7 @@ impl OutageMonitor {
                 .channels()
                 .filter(|(id, channel)| {
                     let is_news = warned.contains(id) == delivery.notification.is_over;
-                    is_news && state.concerns(&channel.subscription, Scope::Cluster)
+                    is_news && notifications::channels::concerns(state, &channel.subscription, Scope::Cluster)
                 })
                 .map(|(id, channel)| (id, channel.subscription.clone()))
                 .collect()

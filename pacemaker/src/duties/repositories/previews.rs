@@ -9,18 +9,23 @@ use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceId, 
 use common::job::JobState;
 use common::protocol::Feature;
 use common::workspace::PREVIEW_OF;
-use pacemaker_core::State;
-use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{
     ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection,
     SettingChanges,
 };
-use pacemaker_core::definition::Operation;
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::lookups::scopes::{deployment_scope, workspace_scope};
+use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::releases::change::{settings_of_application, settings_to_copy};
+use pacemaker_core::repositories::connection;
+use pacemaker_core::{State, protection};
+use pacemaker_views::definition::compile;
+use pacemaker_views::definition::previews::{self, outdated_previews};
+use pacemaker_views::repositories::connection::DueFetch;
 
 use super::{Repositories, RetryReason};
 use crate::duties::runner::{AttemptOutcome, Duty};
-use pacemaker_core::records::definitions::Definition;
 
 /// The workspace that does not appear in the names of others.
 const DEFAULT_WORKSPACE: &str = "default";
@@ -44,7 +49,7 @@ impl Duty for AbandonedPreviews {
                 return false;
             };
             let preview = state.applications().values().find(|preview| preview.workspace == workspace_id);
-            match (state.repository(ApplicationId(owner)), preview) {
+            match (connection::repository(state, ApplicationId(owner)), preview) {
                 (Err(_), _) => true,
                 (Ok(_), Some(preview)) => preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed),
                 // A pending fetch may be about to use the empty workspace.
@@ -82,8 +87,7 @@ impl Duty for OutdatedPreviews {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state
-            .outdated_previews()
+        outdated_previews(state)
             .into_iter()
             .map(|(original, workspace)| (workspace.clone(), Some((original, workspace))))
             .collect()
@@ -93,7 +97,7 @@ impl Duty for OutdatedPreviews {
         let Some((original, workspace)) = task.take() else {
             return AttemptOutcome::Done;
         };
-        let define = self.0.context.read(|state| state.define_preview(original, &workspace));
+        let define = self.0.context.read(|state| previews::define_preview(state, original, &workspace));
         let Err(error) = self.0.propose_and_wait(define).await else {
             return AttemptOutcome::Done;
         };
@@ -123,8 +127,8 @@ impl Repositories {
         }
 
         let settings = self.context.read(|state| {
-            let is_new = matches!(state.deployment_scope(stub, name), Some(Scope::Workspace(_)));
-            if is_new { state.settings_to_copy(due.application, stub) } else { None }
+            let is_new = matches!(deployment_scope(state, stub, name), Some(Scope::Workspace(_)));
+            if is_new { settings_to_copy(state, due.application, stub) } else { None }
         });
         if let Some(settings) = settings {
             self.propose(Command::ChangeSettings(settings)).await?;
@@ -152,7 +156,7 @@ impl Repositories {
             return Ok(());
         }
 
-        self.propose_and_wait(self.context.read(|state| state.define_preview(original, stub))).await
+        self.propose_and_wait(self.context.read(|state| previews::define_preview(state, original, stub))).await
     }
 
     /// Proposes a definition, and waits for its job.
@@ -207,7 +211,8 @@ impl Repositories {
         let contents = self.context.read(|state| {
             let workspace_id = state.workspaces().into_iter().find(|workspace| workspace.stub == *stub)?.id;
             let application = state.applications().values().find(|application| application.workspace == workspace_id);
-            let is_connected = application.is_some_and(|application| state.repository(application.id).is_ok());
+            let is_connected =
+                application.is_some_and(|application| connection::repository(state, application.id).is_ok());
             Some((application.cloned(), is_connected))
         });
         let Some((application, is_connected)) = contents else {
@@ -229,11 +234,11 @@ impl Repositories {
         } else if application.versions.is_empty() && self.context.read(State::protocol).supports(Feature::Previews) {
             let blank = self
                 .context
-                .read(|state| state.define(stub, &application.name, Definition::default(), Operation::Edit));
+                .read(|state| compile::define(state, stub, &application.name, Definition::default(), Operation::Edit));
             self.propose(Command::Define(blank.map_err(RetryReason::Refused)?)).await?;
         } else if application.versions.is_empty() {
             let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-            for setting in application.settings().iter() {
+            for setting in settings_of_application(&application).iter() {
                 let type_changes = changes.entry(setting.instance_type.cloned()).or_default();
                 type_changes.insert(setting.name.clone(), None);
             }
@@ -249,7 +254,8 @@ impl Repositories {
 /// True if a workspace has a protected application. Users can put such an application into the workspace of a preview,
 /// or tag their own workspace as a preview.
 fn has_protected(state: &State, stub: &WorkspaceStub) -> bool {
-    state.protected().any(|application| state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace)))
+    protection::protected(state)
+        .any(|application| workspace_scope(state, stub) == Some(Scope::Workspace(application.workspace)))
 }
 
 /// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.

@@ -14,10 +14,12 @@ use common::time::Span;
 use futures_util::stream;
 use host::Interval;
 use pacemaker_core::State;
-use pacemaker_core::applications::FinishedLook;
 use pacemaker_core::command::Command;
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::repositories::connection;
+use pacemaker_views::repositories::watch::{FinishedLook, action_of, judge_look};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -59,11 +61,11 @@ impl RepositoryWatches {
     /// Looks at a repository and records the result. Returns the least time until the next look.
     async fn poll_repository(&self, id: ApplicationId, began: Generation) -> Duration {
         let context = &self.repositories.context;
-        let Some(repository) = context.read(|state| state.repository(id).ok().cloned()) else {
+        let Some(repository) = context.read(|state| connection::repository(state, id).ok().cloned()) else {
             return Duration::ZERO;
         };
 
-        let action = repository.watch.action();
+        let action = action_of(&repository.watch);
         let look = FinishedLook {
             began,
             result: self.repositories.ask_forge(id, &repository, action).await,
@@ -73,7 +75,7 @@ impl RepositoryWatches {
         let mut default_pause =
             if look.result.error.is_none() { Duration::ZERO } else { RUNNING_CHECKS_INTERVAL.get() };
         let now = context.replica.now();
-        if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
+        if let Some(look) = context.read(|state| judge_look(state, id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
         {
             tracing::debug!(
@@ -116,7 +118,7 @@ impl Duty for RepositoryWatches {
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         let mut looks = self.looks.lock();
-        looks.retain(|id, _| state.repository(*id).is_ok());
+        looks.retain(|id, _| connection::repository(state, *id).is_ok());
 
         state
             .applications()
@@ -177,7 +179,8 @@ impl Repositories {
 
         let request =
             serde_json::to_string(&ForgeTask { repository, action }).map_err(|error| failed(&error.to_string()))?;
-        let (Some(workspace), Some(application)) = self.context.read(|state| state.scope_names(Scope::Application(id)))
+        let (Some(workspace), Some(application)) =
+            self.context.read(|state| scope_names(state, Scope::Application(id)))
         else {
             return Err(RetryReason::Removing);
         };

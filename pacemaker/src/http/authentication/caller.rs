@@ -9,7 +9,9 @@ use http::StatusCode;
 use http::request::Parts;
 use node::tls::PeerIdentity;
 use pacemaker_core::State;
+use pacemaker_core::data::lost::lost_with;
 use pacemaker_core::records::users::{Author, Scope};
+use pacemaker_core::users::rights;
 use pacemaker_raft::Replica;
 
 use crate::http::authentication::user::User;
@@ -40,7 +42,7 @@ impl Caller {
     /// True if the caller has `role` for `scope`. The gate has already authorized nodes for what they ask.
     pub(crate) fn has_role(&self, state: &State, role: UserRole, scope: Scope) -> bool {
         match self {
-            Self::User(user) => state.allows(&user.holder.rights, role, scope),
+            Self::User(user) => rights::allows(state, &user.holder.rights, role, scope),
             Self::Nobody => false,
             Self::AnyNode | Self::Node(_) => true,
         }
@@ -125,8 +127,10 @@ pub(crate) fn check_not_removed(replica: &Replica, node: NodeId) -> ApiResult<()
 /// The refusal of a removed node, whose certificate may be valid for hours. Its machine may have the only copy of some
 /// data, so the message never advises deleting anything.
 pub(crate) fn removed(state: &State, node: NodeId) -> Failure {
-    let lost: Vec<String> =
-        state.lost_with(node).into_iter().map(|data| format!("`{}` of `{}`", data.service, data.application)).collect();
+    let lost: Vec<String> = lost_with(state, node)
+        .into_iter()
+        .map(|data| format!("`{}` of `{}`", data.service, data.application))
+        .collect();
     let advice = if lost.is_empty() {
         "To use the machine again, start its agent with a new data directory and a new join token. \
          Keep the old directory until you are sure that no application needs its data."

@@ -2,7 +2,9 @@
 
 use common::id::WorkspaceStub;
 use pacemaker_core::State;
+use pacemaker_core::lookups::scopes::{job_scope, workspace_scope};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::users;
 
 /// The resource that a request refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +24,10 @@ pub(super) fn from_path(state: &State, route: &str, path: &str) -> Resource {
             "{application}" => {
                 value.parse().ok().filter(|id| state.applications().contains_key(id)).map(Scope::Application)
             }
-            "{workspace}" => WorkspaceStub::parse(value).ok().and_then(|stub| state.workspace_scope(&stub)),
-            "{job}" => value.parse().ok().and_then(|job| state.job_scope(job)),
-            "{instance}" => value.parse().ok().and_then(|instance| state.instance_scope(instance)),
-            "{run}" => value.parse().ok().and_then(|run| state.run_scope(run)),
+            "{workspace}" => WorkspaceStub::parse(value).ok().and_then(|stub| workspace_scope(state, &stub)),
+            "{job}" => value.parse().ok().and_then(|job| job_scope(state, job)),
+            "{instance}" => value.parse().ok().and_then(|instance| users::instance_scope(state, instance)),
+            "{run}" => value.parse().ok().and_then(|run| users::run_scope(state, run)),
             _ => continue,
         };
         return scope.map_or(Resource::Unknown, Resource::Existing);

@@ -11,8 +11,9 @@ use common::text::join_or;
 use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_core::State;
+use pacemaker_core::lookups::scopes::describe_scope;
 use pacemaker_core::records::users::{Author, Scope};
-use pacemaker_core::users::Holder;
+use pacemaker_core::users::holder::{self, Holder};
 use parking_lot::Mutex;
 
 use crate::http::error::Failure;
@@ -35,13 +36,13 @@ pub(crate) struct User {
 impl User {
     /// The holder of the token with this SHA-256; none if it is unknown or belongs to a node.
     pub(super) fn from_token(state: &State, hash: &str, address: Option<IpAddr>) -> Option<Self> {
-        Some(Self { hash: Secret::new(hash.to_owned()), holder: state.holder(hash)?, address })
+        Some(Self { hash: Secret::new(hash.to_owned()), holder: holder::holder(state, hash)?, address })
     }
 
     /// True while the token is neither revoked nor expired, and has not lost any of its rights.
     pub(super) fn is_still_valid(&self, state: &State) -> bool {
-        let has_same_rights =
-            state.holder(self.hash.reveal()).is_some_and(|current| current.rights.includes(&self.holder.rights));
+        let has_same_rights = holder::holder(state, self.hash.reveal())
+            .is_some_and(|current| current.rights.includes(&self.holder.rights));
         has_same_rights && !self.has_expired(wall_clock())
     }
 
@@ -56,7 +57,7 @@ impl User {
 
     /// The refusal that names the missing role, and the roles that the user has.
     pub(crate) fn missing_role(&self, state: &State, role: UserRole, scope: Option<Scope>) -> Failure {
-        let needed_scope = scope.map_or_else(String::new, |scope| state.describe_scope(scope));
+        let needed_scope = scope.map_or_else(String::new, |scope| describe_scope(state, scope));
         let role_descriptions: Vec<String> = self
             .holder
             .rights
@@ -64,7 +65,7 @@ impl User {
             .iter()
             .take(ROLES_NAMED)
             .map(|grant| {
-                let scope = state.describe_scope(grant.scope);
+                let scope = describe_scope(state, grant.scope);
                 format!("the role `{}`{scope}", grant.role)
             })
             .collect();

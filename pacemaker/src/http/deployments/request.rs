@@ -16,8 +16,9 @@ use common::settings::SETTINGS_MAX;
 use common::suggestions::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::DeployedSource;
-use pacemaker_core::deployment::{CodeSource, DeploymentOptions, DeploymentRequest, NewSetting};
+use pacemaker_views::deployment::settings::NewSetting;
+use pacemaker_views::deployment::{CodeSource, DeploymentOptions, DeploymentRequest};
+use pacemaker_views::releases::deploy::DeployedSource;
 use serde::Serialize;
 
 use super::cron_key;

@@ -12,7 +12,11 @@ use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode};
+use pacemaker_core::data::only_copies::{check_only_copies, only_copies};
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::nodes::drain;
+use pacemaker_views::data::moves::draining;
+use pacemaker_views::nodes::shutdown;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::Api;
@@ -39,7 +43,7 @@ pub(super) fn endpoints() -> Vec<Route> {
 async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     let id = call.path;
     let (node, instances, data) = api
-        .read(|state| Some((state.node(id)?.clone(), state.instances_on(id), state.only_copies(id))))
+        .read(|state| Some((state.node(id)?.clone(), state.instances_on(id), only_copies(state, id))))
         .ok_or_else(|| missing(id))?;
 
     // Without a leader there are no reports, but the rest can still be shown.
@@ -56,7 +60,7 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
         isolation,
         instances: instances as u64,
         data,
-        is_moving_data: api.read(|state| state.is_moving_data_from(id)),
+        is_moving_data: api.read(|state| draining::is_moving_data_from(state, id)),
         certificate_expires: certificate_expires(&api, id),
     })
 }
@@ -93,7 +97,7 @@ async fn shutdown(api: Arc<Api>, call: Call<(), NoQuery, ShutdownNotice>) -> Api
     // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
     api.proposer.barrier().await?;
     let (was_draining, has_other_nodes) =
-        api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
+        api.read(|state| (state.is_draining(node), shutdown::has_other_serving_node(state, node)));
     if has_other_nodes && !was_draining {
         let command = Command::DrainForShutdown(DrainForShutdown { node });
         api.propose(call.key.attach_to(command)).await?;
@@ -101,7 +105,7 @@ async fn shutdown(api: Arc<Api>, call: Call<(), NoQuery, ShutdownNotice>) -> Api
 
     Ok(ShutdownProgress {
         is_draining: was_draining || has_other_nodes,
-        moving: api.read(|state| state.movable_instances_on(node)) as u64,
+        moving: api.read(|state| shutdown::movable_instances_on(state, node)) as u64,
     })
 }
 
@@ -113,7 +117,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
     let command = call.key.attach_to(Command::RemoveNode(RemoveNode { node, loses_data }));
 
     let now = api.replica.now();
-    let is_removable = api.read(|state| state.check_removal(node, now).is_ok());
+    let is_removable = api.read(|state| drain::check_removal(state, node, now).is_ok());
     if !is_removable && let Some(silent_for) = silent_and_not_down(&api, node).await {
         let ttl = api.read(State::settings).node_ttl;
         return Err(Failure::conflict(
@@ -137,7 +141,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
 
     if is_removable && !loses_data {
         // The log checks this too, but only once every pacemaker has been upgraded.
-        api.read(|state| state.check_only_copies(node))?;
+        api.read(|state| check_only_copies(state, node))?;
     }
     // Only a removable node leaves the group: the log refuses to remove a node that is still in use.
     if is_removable && is_member(&api, node) {

@@ -16,9 +16,16 @@ use http::HeaderValue;
 use http::header::LOCATION;
 use pacemaker_core::State;
 use pacemaker_core::command::{AskApproval, Command, UseApproval};
-use pacemaker_core::protection::{NeededPoint, PointDepth, PointRequest, Policy, Subject};
+use pacemaker_core::lookups::scopes::{deployment_scope, scope_names};
+use pacemaker_core::protection::plan::{PointDepth, PointRequest};
+use pacemaker_core::protection::{approvals, has_protection};
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::protection;
+use pacemaker_views::protection::changes::NeededPoint;
+use pacemaker_views::protection::policy::{Policy, Subject};
+use pacemaker_views::routes::addresses;
+use pacemaker_views::users::tokens::is_restore_token;
 
 use super::authored;
 use super::points::{PointMaker, prepare_together};
@@ -76,8 +83,8 @@ pub(crate) async fn middleware(
 
     // A protection may have begun a moment ago, through another pacemaker.
     guard.api.catch_up().await;
-    let has_restore_token = |state: &State| caller.token().is_some_and(|token| state.is_restore_token(token));
-    if guard.api.read(|state| !state.has_protection() || has_restore_token(state)) {
+    let has_restore_token = |state: &State| caller.token().is_some_and(|token| is_restore_token(state, token));
+    if guard.api.read(|state| !has_protection(state) || has_restore_token(state)) {
         return Ok(next.run(request).await);
     }
 
@@ -105,13 +112,13 @@ impl Guard {
         match self.policy {
             Policy::Free => {}
             Policy::Writes => {
-                let within_reach = |id| api.read(|state| state.protected_within_reach(id));
+                let within_reach = |id| api.read(|state| protection::protected_within_reach(state, id));
                 let ids = request.application().map(within_reach).unwrap_or_default();
                 let point = NeededPoint { depth: PointDepth::Exact, summary: None };
                 needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
             }
             Policy::Defines => {
-                let id = api.read(|state| state.protected_owner(request.defined_application()?));
+                let id = api.read(|state| protection::protected_owner(state, request.defined_application()?));
                 let point = NeededPoint { depth: PointDepth::Definition, summary: None };
                 needs.points.extend(id.map(|id| (id, point)));
             }
@@ -125,11 +132,12 @@ impl Guard {
                 let TryOut { points, after, comparison } = comparison::try_out(api, request.copy(), next).await?;
                 needs.points = points;
                 needs.approval = comparison.iter().filter(|effect| effect.needs_consent()).find_map(|effect| {
-                    let Scope::Application(id) = after.deployment_scope(&effect.workspace, &effect.application)? else {
+                    let Scope::Application(id) = deployment_scope(&after, &effect.workspace, &effect.application)?
+                    else {
                         return None;
                     };
                     let reason = format!("`{}` is protected, and the change has a warning", effect.application);
-                    Some(NeededApproval { scope: Scope::Application(after.protected_owner(id)?), reason })
+                    Some(NeededApproval { scope: Scope::Application(protection::protected_owner(&after, id)?), reason })
                 });
                 needs.comparison = Some(comparison);
             }
@@ -148,7 +156,7 @@ impl Guard {
             key: key.ok_or_else(|| Failure::unavailable("not_ready", "Could not generate random bytes."))?,
         };
         let now = self.api.replica.now();
-        let is_approved = self.api.read(|state| state.is_approved(&repetition, now));
+        let is_approved = self.api.read(|state| protection::is_approved(state, &repetition, now));
 
         // With another key, the same request counts as new, and must not use the backups of the earlier request.
         // A stream is never repeated, so it always counts as new.
@@ -226,7 +234,7 @@ impl Guard {
 
     /// The action of a request, with the application that its path names.
     fn action(&self, request: &GuardedRequest) -> String {
-        let names = |id| self.api.read(|state| state.scope_names(Scope::Application(id)));
+        let names = |id| self.api.read(|state| scope_names(state, Scope::Application(id)));
         match request.application().map(names) {
             Some((Some(workspace), Some(name))) => {
                 format!("{} ({workspace}/{name})", self.endpoint.action)
@@ -245,7 +253,7 @@ impl Guard {
         comparison.sort_by_key(|effect| !effect.needs_consent());
         comparison.truncate(EFFECTS_MAX);
 
-        let console = self.api.read(|state| state.console_url(self.api.routers)).unwrap_or_default();
+        let console = self.api.read(|state| addresses::console_url(state, self.api.routers)).unwrap_or_default();
         ApprovalView {
             url: format!("{}/approvals/", console.trim_end_matches('/')),
             by: caller.author().map(|author| author.name).unwrap_or_default(),
@@ -263,7 +271,7 @@ impl Guard {
         let fingerprint = request.fingerprint.clone();
         let stored_view = || {
             let now = api.replica.now();
-            api.read(|state| Some(state.open_request(&fingerprint, now)?.view.clone()))
+            api.read(|state| Some(approvals::open_request(state, &fingerprint, now)?.view.clone()))
         };
 
         if stored_view().is_none() {

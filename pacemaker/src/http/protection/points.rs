@@ -10,7 +10,8 @@ use http::header::RETRY_AFTER;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakePoint, MarkPoint};
 use pacemaker_core::limits::WAITING_REQUEST_TTL;
-use pacemaker_core::protection::{GapHandling, PointDepth, PointPlan, PointRequest};
+use pacemaker_core::protection::marks::plan_mark;
+use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointPlan, PointRequest, plan_point};
 use tokio::time::{Instant, timeout_at};
 
 use crate::http::Api;
@@ -50,9 +51,9 @@ impl PointMaker<'_> {
         let owns_definition = self.owns_definition();
         self.api.read(|state| {
             if owns_definition {
-                state.plan_point(&self.request, now)
+                plan_point(state, &self.request, now)
             } else {
-                state.plan_mark(self.request.application, now)
+                plan_mark(state, self.request.application, now)
             }
         })
     }

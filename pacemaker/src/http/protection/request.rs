@@ -18,8 +18,12 @@ use common::user::UserName;
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts;
 use pacemaker_core::State;
-use pacemaker_core::protection::Subject;
+use pacemaker_core::lookups::scopes::workspace_scope;
+use pacemaker_core::protection::is_approver;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::data::backups::nightly;
+use pacemaker_views::protection::policy::Subject;
+use pacemaker_views::protection::{self, changes};
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -133,11 +137,11 @@ impl GuardedRequest {
         let for_cluster = |reason: &str| NeededApproval { scope: Scope::Cluster, reason: reason.to_owned() };
 
         match subject {
-            Subject::Application => state.protected_owner(self.application()?).map(for_application),
+            Subject::Application => protection::protected_owner(state, self.application()?).map(for_application),
             Subject::Schedule => {
-                let id = state.protected_owner(self.application()?)?;
+                let id = protection::protected_owner(state, self.application()?)?;
                 let wanted = self.body::<PlanRequest>()?.plan;
-                let current = state.schedule(id, &self.parameter("service")?)?;
+                let current = nightly::schedule(state, id, &self.parameter("service")?)?;
                 let is_reduced = wanted.is_none_or(|wanted| {
                     wanted.hours > current.hours
                         || wanted.hours.saturating_mul(wanted.keep) < current.hours.saturating_mul(current.keep)
@@ -145,13 +149,13 @@ impl GuardedRequest {
                 is_reduced.then(|| for_application(id))
             }
             Subject::Workspace => {
-                let scope = state.workspace_scope(&self.parameter::<WorkspaceStub>("workspace")?)?;
-                let protected =
-                    state.protected().find(|application| Scope::Workspace(application.workspace) == scope)?;
+                let scope = workspace_scope(state, &self.parameter::<WorkspaceStub>("workspace")?)?;
+                let protected = pacemaker_core::protection::protected(state)
+                    .find(|application| Scope::Workspace(application.workspace) == scope)?;
                 Some(for_application(protected.id))
             }
             Subject::WorkspaceValue => {
-                let id = state.loses_workspace_value(&self.parameter("workspace")?, &self.body()?)?;
+                let id = changes::loses_workspace_value(state, &self.parameter("workspace")?, &self.body()?)?;
                 let reason = format!(
                     "`{}` is protected, and no undo could bring back a value of its workspace",
                     state.application_argument(id)
@@ -159,18 +163,17 @@ impl GuardedRequest {
                 Some(NeededApproval { scope: Scope::Application(id), reason })
             }
             Subject::Channel => {
-                let id = state.announced_on(self.parameter("channel")?)?;
+                let id = changes::announced_on(state, self.parameter("channel")?)?;
                 let reason =
                     format!("the approvals of `{}` are announced on this channel", state.application_argument(id));
                 Some(NeededApproval { scope: Scope::Application(id), reason })
             }
-            Subject::Node => state
-                .has_protected_data(self.parameter("node")?)
+            Subject::Node => protection::has_protected_data(state, self.parameter("node")?)
                 .then(|| for_cluster("the node has data of a protected application")),
             Subject::Approver => {
                 let user = self.user()?;
                 // Otherwise, a token could choose the password of a user who is about to become an approver.
-                (state.is_proposed_approver(&user, now) || state.is_approver(&user))
+                (protection::is_proposed_approver(state, &user, now) || is_approver(state, &user))
                     .then(|| for_cluster("this user is an approver, or is about to become one"))
             }
             Subject::Bucket | Subject::Cluster => {

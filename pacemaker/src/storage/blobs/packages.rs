@@ -23,6 +23,7 @@ use futures_util::stream::BoxStream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ForgetPackages};
 use pacemaker_core::limits::PACKAGE_GRACE;
+use pacemaker_core::packages::stored::unused_packages;
 use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 
@@ -108,7 +109,7 @@ impl UnusedPackages {
             let grace = |digest: &Digest| {
                 if was_used(digest) { USED_GRACE } else { PACKAGE_GRACE.duration() }
             };
-            state.unused_packages(now).into_iter().map(|digest| (digest.clone(), grace(&digest))).collect()
+            unused_packages(state, now).into_iter().map(|digest| (digest.clone(), grace(&digest))).collect()
         });
         let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {

@@ -7,20 +7,23 @@
 
 use common::api::backups::BackupReason;
 use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
-use common::id::{ApplicationId, NodeId, ServiceName};
+use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
-use common::manifest::service::{POSTGRES, server};
 use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::plans::ArchiveGoal;
+use crate::data::archives::plans::{ArchiveGoal, archive_goal};
+use crate::data::archives::record_file;
+use crate::data::backups::plans::{self, backups_mut};
+use crate::data::jobs::{begin_data_job, job_of_order};
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::copies;
+use crate::lookups::service_kinds::check_service;
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::services::check_service;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -58,7 +61,7 @@ impl LogCommand for OrderRecovery {
         let service = &self.service;
         let to = self.to;
         let now = change.now();
-        let archive = change.state.archive_view(self.application, service, now)?;
+        let archive = archive_view(change.state, self.application, service, now)?;
 
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         if let Some(reason) = archive.unavailable {
@@ -73,7 +76,7 @@ impl LogCommand for OrderRecovery {
             ));
         }
 
-        let backups = change.state.backups_of(self.application, service);
+        let backups = copies::backups_of(change.state, self.application, service);
         match backups.and_then(|backups| backups.archive.pending_recovery()) {
             Some(pending) if pending.to == to => return Ok(Outcome::Done),
             Some(pending) => {
@@ -85,10 +88,10 @@ impl LogCommand for OrderRecovery {
         }
 
         let by = change.author.clone();
-        if let Some(backups) = change.backups(self.application, service) {
+        if let Some(backups) = backups_mut(change, self.application, service) {
             backups.archive.recovery = Some(RecoveryView { to, by, backup: None, failure: None });
         }
-        change.begin_data_job(JobKind::Restore, self.application, service, None);
+        begin_data_job(change, JobKind::Restore, self.application, service, None);
         Ok(Outcome::Done)
     }
 }
@@ -106,171 +109,116 @@ impl LogCommand for RecordRecovery {
         let protocol = change.state.protocol;
 
         // Record the file even if the recovery is no longer pending, so that an unused object is deleted later.
-        change.record_file(self.outcome.as_deref().ok())?;
+        record_file(change, self.outcome.as_deref().ok())?;
 
-        let pending = change
-            .state
-            .backups_of(order.application, &order.service)
+        let pending = copies::backups_of(change.state, order.application, &order.service)
             .and_then(|backups| backups.archive.pending_recovery())
             .cloned();
         if let Some(pending) = pending
             && pending.to == order.to
-            && let Some(backups) = change.backups(order.application, &order.service)
+            && let Some(backups) = backups_mut(change, order.application, &order.service)
         {
-            backups.end_recovery(pending, self, now);
-            backups.prune(protocol);
+            end_recovery(backups, pending, self, now);
+            plans::prune(backups, protocol);
         }
 
         Ok(Outcome::Done)
     }
 }
 
-impl Backups {
-    /// Stores the outcome of a recovery, and adds its backup if it has succeeded.
-    fn end_recovery(&mut self, mut recovery: RecoveryView, result: &RecordRecovery, now: Timestamp) {
-        match &result.outcome {
-            Ok(backup) => {
-                self.last = self.last.saturating_add(1);
-                let backup = Backup {
-                    number: self.last,
-                    requested_by: recovery.by.clone(),
-                    expires: Some(now.after(REPLACED_DATA_KEPT)),
-                    occasion: Some(BackupReason::Recovery),
-                    ..Backup::clone(backup)
-                };
-                // The backup goes last, whatever its time, because earlier recoveries must make room for it.
-                self.kept.push(backup);
-                recovery.backup = Some(self.last);
-            }
-            Err(reason) => recovery.failure = Some(truncate_message(reason)),
+/// Stores the outcome of a recovery, and adds its backup if it has succeeded.
+fn end_recovery(backups: &mut Backups, mut recovery: RecoveryView, result: &RecordRecovery, now: Timestamp) {
+    match &result.outcome {
+        Ok(backup) => {
+            backups.last = backups.last.saturating_add(1);
+            let backup = Backup {
+                number: backups.last,
+                requested_by: recovery.by.clone(),
+                expires: Some(now.after(REPLACED_DATA_KEPT)),
+                occasion: Some(BackupReason::Recovery),
+                ..Backup::clone(backup)
+            };
+            // The backup goes last, whatever its time, because earlier recoveries must make room for it.
+            backups.kept.push(backup);
+            recovery.backup = Some(backups.last);
         }
-
-        self.archive.recovery = Some(recovery);
+        Err(reason) => recovery.failure = Some(truncate_message(reason)),
     }
+
+    backups.archive.recovery = Some(recovery);
 }
 
-impl Archive {
-    /// The times of all chains, joined where they overlap.
-    fn windows(&self) -> Vec<RecoveryWindow> {
-        let mut windows: Vec<RecoveryWindow> = Vec::new();
-        for chain in &self.chains {
-            if let Some(last) = windows.last_mut()
-                && chain.since() <= last.until
-            {
-                last.until = chain.until();
-            } else {
-                windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false });
-            }
-        }
-        windows
-    }
-}
-
-impl State {
-    /// The archive of a service, as the API shows it.
-    ///
-    /// # Errors
-    /// If there is no such service.
-    pub fn archive_view(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-        now: Timestamp,
-    ) -> Result<ArchiveView, Rejection> {
-        let owner = self.find_application(application)?;
-        check_service(owner, service)?;
-
-        let blank = Archive::default();
-        let archive = owner.backups.get(service).map_or(&blank, |backups| &backups.archive);
-        let goal = self.archive_goal(application, service, now);
-        let mut windows = archive.windows();
-        if let Some(last) = windows.last_mut() {
-            last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
-        }
-
-        // The view includes this reason only if the archive has no window.
-        let reason = match goal {
-            None if !self.supports(Feature::Archives) => "upgrade all pacemakers first",
-            None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
-            None => "only a PostgreSQL server that the cluster runs has an archive",
-            Some(ArchiveGoal::Release) => "backups are turned off",
-            Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
-        };
-        let unavailable = format!("point-in-time recovery is not available: {reason}");
-
-        let latest = windows.last().map(|last| {
-            let reaches_present = last.is_open && archive.failure.is_none();
-            if reaches_present { now } else { last.until }
-        });
-
-        Ok(ArchiveView {
-            latest,
-            // The job of a recovery has no order number.
-            job: self.job_of_order(application, service, None),
-            unavailable: windows.is_empty().then_some(unavailable),
-            windows,
-            bytes: archive.files().map(|file| file.content.size).sum(),
-            failure: archive.failure.clone(),
-            recovery: archive.recovery.clone(),
-            tested: archive.tested.clone(),
-        })
-    }
-
-    /// The backup that the last recovery of a service has made, if that recovery was to the time `to`.
-    pub(crate) fn recovered_backup(&self, id: ApplicationId, service: &ServiceName, to: Timestamp) -> Option<u64> {
-        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref()?;
-        if recovery.to != to {
-            return None;
-        }
-
-        // The backup may have been deleted since.
-        self.backup(id, service, Some(recovery.backup?)).ok().map(|backup| backup.number)
-    }
-
-    /// The recoveries that are in progress.
-    pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {
-        self.all_backups()
-            .filter_map(|(application, service, backups)| {
-                Some(OrderRecovery {
-                    application: application.id,
-                    service: service.clone(),
-                    to: backups.archive.pending_recovery()?.to,
-                })
-            })
-            .collect()
-    }
-
-    /// The nodes that can replay the log of a major version. The server's own node is first, because it has the
-    /// extensions that the database uses.
-    pub fn replay_nodes(&self, order: &OrderRecovery, major: u32) -> Vec<NodeId> {
-        let kind = server(POSTGRES);
-        let major = major.to_string();
-        let is_wanted_major = |version: &str| version.split('.').next() == Some(major.as_str());
-        let mut capable: Vec<NodeId> = self
-            .nodes
-            .values()
-            .filter(|record| {
-                let has_programs = record.node.description.runtimes.iter().any(|(name, versions)| {
-                    let is_postgres = kind.is_some_and(|kind| kind.runtime == name.as_str());
-                    is_postgres && versions.iter().any(|version| is_wanted_major(version))
-                });
-                has_programs && record.takes_commands()
-            })
-            .map(|record| record.node.id)
-            .collect();
-
-        let server_node = self.server_of(order.application, &order.service).and_then(|server| server.data_node);
-        capable.sort_by_key(|node| Some(*node) != server_node);
-
-        // The server's node may have the programs without saying so: an upgrade uses programs that were installed after
-        // the agent described its node.
-        if let Some(node) = server_node
-            && !capable.contains(&node)
-            && !self.is_silent(node)
+/// The times of all chains, joined where they overlap.
+fn windows(archive: &Archive) -> Vec<RecoveryWindow> {
+    let mut windows: Vec<RecoveryWindow> = Vec::new();
+    for chain in &archive.chains {
+        if let Some(last) = windows.last_mut()
+            && chain.since() <= last.until
         {
-            capable.push(node);
+            last.until = chain.until();
+        } else {
+            windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false });
         }
-
-        capable
     }
+    windows
+}
+
+/// The archive of a service, as the API shows it.
+///
+/// # Errors
+/// If there is no such service.
+pub fn archive_view(
+    state: &State,
+    application: ApplicationId,
+    service: &ServiceName,
+    now: Timestamp,
+) -> Result<ArchiveView, Rejection> {
+    let owner = state.find_application(application)?;
+    check_service(owner, service)?;
+
+    let blank = Archive::default();
+    let archive = owner.backups.get(service).map_or(&blank, |backups| &backups.archive);
+    let goal = archive_goal(state, application, service, now);
+    let mut windows = windows(archive);
+    if let Some(last) = windows.last_mut() {
+        last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
+    }
+
+    // The view includes this reason only if the archive has no window.
+    let reason = match goal {
+        None if !state.supports(Feature::Archives) => "upgrade all pacemakers first",
+        None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
+        None => "only a PostgreSQL server that the cluster runs has an archive",
+        Some(ArchiveGoal::Release) => "backups are turned off",
+        Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
+    };
+    let unavailable = format!("point-in-time recovery is not available: {reason}");
+
+    let latest = windows.last().map(|last| {
+        let reaches_present = last.is_open && archive.failure.is_none();
+        if reaches_present { now } else { last.until }
+    });
+
+    Ok(ArchiveView {
+        latest,
+        // The job of a recovery has no order number.
+        job: job_of_order(state, application, service, None),
+        unavailable: windows.is_empty().then_some(unavailable),
+        windows,
+        bytes: archive.files().map(|file| file.content.size).sum(),
+        failure: archive.failure.clone(),
+        recovery: archive.recovery.clone(),
+        tested: archive.tested.clone(),
+    })
+}
+
+/// The backup that the last recovery of a service has made, if that recovery was to the time `to`.
+pub(crate) fn recovered_backup(state: &State, id: ApplicationId, service: &ServiceName, to: Timestamp) -> Option<u64> {
+    let recovery = copies::backups_of(state, id, service)?.archive.recovery.as_ref()?;
+    if recovery.to != to {
+        return None;
+    }
+
+    // The backup may have been deleted since.
+    copies::backup(state, id, service, Some(recovery.backup?)).ok().map(|backup| backup.number)
 }

@@ -5,7 +5,9 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::{buckets, submit_order};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::copies;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{BackupLocation, UnknownObject};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -33,7 +35,7 @@ impl LogCommand for AdoptBackup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        change.state.check_backed_up(application, &self.service)?;
+        copies::check_backed_up(change.state, application, &self.service)?;
 
         if application.backups.get(&self.service).is_some_and(|backups| backups.wanted.is_some()) {
             let reason =
@@ -41,14 +43,14 @@ impl LogCommand for AdoptBackup {
             return Err(RejectionCode::Busy.with(reason));
         }
         if let BackupLocation::Bucket { key, .. } = &self.object.place
-            && change.state.known_objects().contains(key)
+            && buckets::known_objects(change.state).contains(key)
         {
             let reason = format!("`{key}` already belongs to a backup");
             return Err(RejectionCode::Invalid.with(reason));
         }
 
         let order = BackupOrder::new(OrderKind::Adopt(self.object.clone()));
-        change.submit_order(self.application, &self.service, order);
+        submit_order(change, self.application, &self.service, order);
         Ok(Outcome::Done)
     }
 }

@@ -7,11 +7,13 @@
 //! touch backups that were made later. The same is true for two clusters, or two addresses of one bucket, that share
 //! the same location.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::nightly;
+use crate::data::backups::plans::all_backups;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, Bucket, Buckets};
 use crate::records::outcome::{Outcome, Rejection};
@@ -36,13 +38,6 @@ pub struct RecordRemovedObjects {
     pub bucket: u32,
     /// The names of the objects.
     pub keys: BTreeSet<String>,
-}
-
-impl Buckets {
-    /// True if there has never been a bucket.
-    pub fn is_empty(&self) -> bool {
-        self.last == 0
-    }
 }
 
 impl KeepBackups {
@@ -105,7 +100,7 @@ impl LogCommand for KeepBackups {
             buckets.current = None;
         }
 
-        change.state.forget_empty_buckets();
+        forget_empty_buckets(change.state);
         Ok(Outcome::Done)
     }
 }
@@ -123,80 +118,56 @@ impl LogCommand for RecordRemovedObjects {
             recorded.retain(|key| !self.keys.contains(key));
         }
         objects.retain(|_, recorded| !recorded.is_empty());
-        change.state.forget_empty_buckets();
+        forget_empty_buckets(change.state);
         Ok(Outcome::Done)
     }
 }
 
-impl State {
-    /// The buckets that have backups, and the bucket for new backups.
-    pub fn buckets(&self) -> &Buckets {
-        &self.buckets
-    }
+/// The objects that contain backups, each with the number of its bucket.
+pub fn needed_objects(state: &State) -> BTreeSet<(u32, &str)> {
+    let mut needed: BTreeSet<_> =
+        state.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
 
-    /// Objects that belong to no backup, by bucket. They are never used again, so a program with an older state may
-    /// delete them too.
-    pub fn abandoned_objects(&self) -> BTreeMap<u32, BTreeSet<String>> {
-        let needed = self.needed_objects();
-
-        let mut abandoned = BTreeMap::new();
-        for (number, recorded) in &self.buckets.objects {
-            let keys: BTreeSet<String> =
-                recorded.iter().filter(|key| !needed.contains(&(*number, key.as_str()))).cloned().collect();
-            if !keys.is_empty() {
-                abandoned.insert(*number, keys);
-            }
-        }
-
-        abandoned
-    }
-
-    /// The objects that contain backups, each with the number of its bucket.
-    pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
-        let mut needed: BTreeSet<_> =
-            self.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
-
-        let indexes = self.all_backups().filter_map(|(.., backups)| backups.archive.index.as_ref());
-        for location in self.backups().map(|backup| &backup.place).chain(indexes) {
-            if let BackupLocation::Bucket { number, key } = location {
-                needed.insert((*number, key.as_str()));
-            }
-        }
-
-        needed
-    }
-
-    /// The names of all known objects in any bucket.
-    pub fn known_objects(&self) -> BTreeSet<String> {
-        let recorded = self.buckets.objects.values().flatten().cloned();
-        let needed = self.needed_objects().into_iter().map(|(_, key)| key.to_owned());
-        recorded.chain(needed).collect()
-    }
-
-    /// Records the object that a backup was written to. Returns false if there is none, or if it was already known.
-    pub(crate) fn record_object(&mut self, location: &BackupLocation) -> bool {
-        let BackupLocation::Bucket { number, key } = location else {
-            return false;
-        };
-        let is_known = self.buckets.known.contains_key(number);
-        if !is_known || !self.supports(Feature::BucketObjects) {
-            return false;
-        }
-
-        self.buckets.objects.entry(*number).or_default().insert(key.clone())
-    }
-
-    /// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
-    pub(crate) fn record_objects_of_backups(&mut self) {
-        let locations: Vec<BackupLocation> = self.backups().map(|backup| backup.place.clone()).collect();
-        for location in locations {
-            self.record_object(&location);
+    let indexes = nightly::all_backups(state).filter_map(|(.., backups)| backups.archive.index.as_ref());
+    for location in all_backups(state).map(|backup| &backup.place).chain(indexes) {
+        if let BackupLocation::Bucket { number, key } = location {
+            needed.insert((*number, key.as_str()));
         }
     }
 
-    fn forget_empty_buckets(&mut self) {
-        let needed: BTreeSet<u32> = self.needed_objects().iter().map(|(number, _)| *number).collect();
-        let Buckets { known, current, objects, last: _ } = &mut self.buckets;
-        known.retain(|number, _| needed.contains(number) || objects.contains_key(number) || *current == Some(*number));
+    needed
+}
+
+/// The names of all known objects in any bucket.
+pub fn known_objects(state: &State) -> BTreeSet<String> {
+    let recorded = state.buckets.objects.values().flatten().cloned();
+    let needed = needed_objects(state).into_iter().map(|(_, key)| key.to_owned());
+    recorded.chain(needed).collect()
+}
+
+/// Records the object that a backup was written to. Returns false if there is none, or if it was already known.
+pub(crate) fn record_object(state: &mut State, location: &BackupLocation) -> bool {
+    let BackupLocation::Bucket { number, key } = location else {
+        return false;
+    };
+    let is_known = state.buckets.known.contains_key(number);
+    if !is_known || !state.supports(Feature::BucketObjects) {
+        return false;
     }
+
+    state.buckets.objects.entry(*number).or_default().insert(key.clone())
+}
+
+/// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
+pub(crate) fn record_objects_of_backups(state: &mut State) {
+    let locations: Vec<BackupLocation> = all_backups(state).map(|backup| backup.place.clone()).collect();
+    for location in locations {
+        record_object(state, &location);
+    }
+}
+
+fn forget_empty_buckets(state: &mut State) {
+    let needed: BTreeSet<u32> = needed_objects(state).iter().map(|(number, _)| *number).collect();
+    let Buckets { known, current, objects, last: _ } = &mut state.buckets;
+    known.retain(|number, _| needed.contains(number) || objects.contains_key(number) || *current == Some(*number));
 }

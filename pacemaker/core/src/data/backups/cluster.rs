@@ -2,15 +2,13 @@
 //!
 //! Their objects are recorded like those of services, so the leader deletes the objects that are no longer kept.
 
-pub(crate) mod recent;
+pub mod recent;
 
-use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
-use common::api::data_copies::DataCopy;
-use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::buckets;
 use crate::limits::CLUSTER_BACKUPS_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
@@ -21,10 +19,7 @@ use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The shortest time between two scheduled backups, and the pause after a failure. Each backup includes all services.
-const INTERVAL_MIN: Span = Span::seconds(3600);
-
-/// A service whose copy in the bucket is younger than this is not backed up again before a backup of the cluster.
-const FRESH_COPY_AGE_MAX: Span = Span::seconds(15 * 60);
+pub const INTERVAL_MIN: Span = Span::seconds(3600);
 
 /// Orders a backup into the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,7 +139,7 @@ impl LogCommand for RecordClusterBackup {
             Ok(backup) => {
                 // The object is not new if the command was repeated, or if the bucket is no longer known.
                 let location = BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() };
-                let is_new = change.state.record_object(&location);
+                let is_new = buckets::record_object(change.state, &location);
                 if is_new {
                     add_backup(&mut change.state.cluster_backups, backup, is_scheduled, now);
                 }
@@ -207,112 +202,11 @@ impl LogCommand for RecordClusterDownload {
     }
 }
 
-impl State {
-    /// The cluster's own backups.
-    pub fn cluster_backups(&self) -> &ClusterBackups {
-        &self.cluster_backups
-    }
-
-    /// True if a backup was ordered, or the schedule asks for one.
-    pub fn is_cluster_backup_due(&self, now: Timestamp) -> bool {
-        let backups = &self.cluster_backups;
-        if backups.order.is_some() {
-            return true;
-        }
-        let Some(every) = backups.every else {
-            return false;
-        };
-        if backups.paused_until.is_some_and(|until| now < until) {
-            return false;
-        }
-
-        if let Some((failed_at, _)) = &backups.failure {
-            return now >= failed_at.after(INTERVAL_MIN);
-        }
-        let Some(last) = backups.kept.last() else {
-            return true;
-        };
-
-        let has_other_bucket = self.buckets.current.is_some_and(|bucket| bucket != last.bucket);
-        now >= last.at.after(every) || self.first_addition_after(last.at).is_some() || has_other_bucket
-    }
-
-    /// After a restore of the cluster, ends the order that the restored backup has answered, and pauses the schedule
-    /// while the data is restored.
-    pub(crate) fn resume_cluster_backups(&mut self, now: Timestamp) {
-        self.cluster_backups.order = None;
-        if self.supports(Feature::CompleteClusterBackups) && self.cluster_backups.every.is_some() {
-            self.cluster_backups.paused_until = Some(now.after(INTERVAL_MIN));
-        }
-    }
-
-    /// The applications whose services must be backed up before the next backup of the cluster.
-    pub fn due_before_cluster_backup(&self, now: Timestamp) -> Vec<ApplicationId> {
-        if !self.cluster_backups.includes_services() || !self.supports(Feature::CompleteClusterBackups) {
-            return Vec::new();
-        }
-
-        // An attempt after a failure only adds what is missing.
-        let backups = &self.cluster_backups;
-        let age_max =
-            if backups.failure.is_some() { backups.every.unwrap_or(FRESH_COPY_AGE_MAX) } else { FRESH_COPY_AGE_MAX };
-        let is_fresh = |copy: &DataCopy| {
-            copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
-        };
-
-        self.applications
-            .values()
-            .filter(|application| {
-                application.services.iter().any(|service| {
-                    self.can_back_up(application.id, &service.name)
-                        && self.silent_machine(application, &service.name).is_none()
-                        && !self.copies_of(application, &service.name).iter().any(is_fresh)
-                })
-            })
-            .map(|application| application.id)
-            .collect()
-    }
-
-    /// The backups as the API shows them.
-    pub fn cluster_backups_view(&self) -> ClusterBackupsView {
-        let backups = &self.cluster_backups;
-        let views = backups.all().rev().filter_map(|backup| {
-            let bucket = &self.buckets.known.get(&backup.bucket)?.url;
-            Some(ClusterBackupView {
-                url: format!("{}/{}", bucket.trim_end_matches('/'), backup.object),
-                at: backup.at,
-                size: backup.size,
-            })
-        });
-        let bucket = self.buckets.current.and_then(|number| self.buckets.known.get(&number));
-
-        ClusterBackupsView {
-            every: backups.every,
-            has_passphrase: backups.key.is_some(),
-            is_ordered: backups.order.is_some(),
-            failure: backups.failure.as_ref().map(|(_, reason)| reason.clone()),
-            backups: views.collect(),
-            bucket: bucket.map(|bucket| BucketAddress {
-                url: bucket.url.clone(),
-                endpoint: bucket.endpoint.clone(),
-                region: bucket.region.clone(),
-                access_key: bucket.access_key.clone(),
-            }),
-            copies: self.copies_of_cluster(),
-            is_risk_accepted: backups.is_risk_accepted,
-        }
-    }
-
-    /// The failure of the last scheduled backup, as a sentence.
-    pub(crate) fn problem_of_cluster_backups(&self) -> Option<String> {
-        let backups = &self.cluster_backups;
-        // Failures are only reported while there is a schedule.
-        backups.every?;
-
-        let reason = match &backups.failure {
-            Some((_, reason)) => reason,
-            None => backups.recent.as_ref()?.failure.as_ref()?,
-        };
-        Some(format!("The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."))
+/// After a restore of the cluster, ends the order that the restored backup has answered, and pauses the schedule
+/// while the data is restored.
+pub(crate) fn resume_cluster_backups(state: &mut State, now: Timestamp) {
+    state.cluster_backups.order = None;
+    if state.supports(Feature::CompleteClusterBackups) && state.cluster_backups.every.is_some() {
+        state.cluster_backups.paused_until = Some(now.after(INTERVAL_MIN));
     }
 }

@@ -13,10 +13,14 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::plans::backups_mut;
+use crate::data::backups::submit_order;
+use crate::jobs::lifecycle::end_and_undo;
 use crate::limits::{FINAL_BACKUPS_MAX, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::backups::{self, final_backup_services, final_order};
+use crate::lookups::service_kinds;
 use crate::records::applications::Application;
-use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, Backups, FinalBackup};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -42,167 +46,121 @@ impl LogCommand for ExpireFinalBackups {
     }
 }
 
-impl State {
-    /// True if a backup of a deleted service has been kept long enough.
-    pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
-        self.final_backups.iter().any(|final_backup| final_backup.backup.expires <= Some(now))
-            || self.deleted.iter().any(|deleted| deleted.expires <= now)
-    }
+/// True from the request to delete an application until it is gone.
+pub fn is_being_deleted(state: &State, application: &Application) -> bool {
+    state.running_job(application).is_some_and(|record| record.job.kind == JobKind::Delete)
+}
 
-    /// True if a service is backed up before it is deleted.
-    pub fn needs_final_backup(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        self.supports(Feature::TemporaryBackups) && self.can_back_up(application, service)
-    }
+/// The services whose final backup is being made.
+pub fn awaited_backups(application: &Application) -> impl Iterator<Item = &ServiceName> {
+    application
+        .backups
+        .iter()
+        .filter_map(|(service, backups)| backups.wanted.as_ref()?.is_final_backup().then_some(service))
+}
 
-    /// The services that are backed up before their application is deleted.
-    fn final_backup_services(&self, application: &Application) -> Vec<ServiceName> {
-        application
-            .services
-            .iter()
-            .map(|service| &service.name)
-            .filter(|name| self.needs_final_backup(application.id, name))
-            .cloned()
-            .collect()
-    }
+/// The backups that outlive their service: the newest backup, and the backups from earlier deletions. Deleting a
+/// new, empty service must not drop the backup of its predecessor.
+fn surviving_backups(backups: &Backups, now: Timestamp) -> Vec<Backup> {
+    let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
+    let newest = backups.kept.iter().rfind(|backup| backup.expires.is_none() || is_final(backup));
+    let newest_as_final = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
+        occasion: Some(BackupReason::Deletion),
+        expires: Some(now.after(REPLACED_DATA_KEPT)),
+        ..backup.clone()
+    });
 
-    /// True if the deletion of an application begins with backups. Refuses it while they cannot be ordered.
-    pub(crate) fn check_final_backups(&self, application: &Application) -> Result<bool, Rejection> {
-        let services = self.final_backup_services(application);
-        for service in &services {
-            self.check_not_moving(application, service)?;
+    backups.kept.iter().filter(|backup| is_final(backup)).cloned().chain(newest_as_final).collect()
+}
 
-            // The final backup takes the place of a scheduled backup, whose data may be hours old by now.
-            let running = application.backups.get(service).and_then(|backups| backups.wanted.as_ref());
-            if !running.is_some_and(BackupOrder::is_scheduled_backup) {
-                // Called only for its refusal, in case another action is running.
-                application.is_new_order(service, &final_order())?;
-            }
-        }
+/// Orders a backup of each service of an application that is about to be deleted.
+pub(crate) fn order_final_backups(change: &mut Transition<'_>, id: ApplicationId) {
+    let Some(application) = change.state.applications.get(&id) else {
+        return;
+    };
 
-        Ok(!services.is_empty())
-    }
-
-    /// True from the request to delete an application until it is gone.
-    pub(crate) fn is_being_deleted(&self, application: &Application) -> bool {
-        self.running_job(application).is_some_and(|record| record.job.kind == JobKind::Delete)
+    let services = final_backup_services(change.state, application);
+    for service in services {
+        submit_order(change, id, &service, final_order());
     }
 }
 
-const fn final_order() -> BackupOrder {
-    BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Deletion)))
+/// Ends a deletion whose backup failed, unless the data has turned out to be gone anyway.
+pub(crate) fn fail_deletion(change: &mut Transition<'_>, id: ApplicationId, service: &ServiceName, reason: &str) {
+    let Some(application) = change.state.applications.get(&id) else {
+        return;
+    };
+    let Some(record) = change.state.running_job(application) else {
+        return;
+    };
+    let is_backing_up = record.job.kind == JobKind::Delete && record.step() == Some(StepName::BackUp);
+    if !is_backing_up || !backups::can_back_up(change.state, id, service) {
+        return;
+    }
+
+    let failure = JobFailure::new(
+        StepName::BackUp,
+        "backup_failed",
+        format!(
+            "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
+            truncate_message(reason).trim_end_matches('.'),
+            application.name
+        ),
+    );
+    let job = record.job.id;
+    end_and_undo(change, job, Some(failure));
 }
 
-impl Application {
-    /// The services whose final backup is being made.
-    pub(crate) fn awaited_backups(&self) -> impl Iterator<Item = &ServiceName> {
-        self.backups
-            .iter()
-            .filter_map(|(service, backups)| backups.wanted.as_ref()?.is_final_backup().then_some(service))
+/// Keeps the last backup of each selected service, which is about to be removed from its application.
+pub(crate) fn keep_final_backups(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    is_selected: impl Fn(&ServiceName) -> bool,
+) {
+    let now = change.now();
+    let state = &*change.state;
+    if !state.supports(Feature::TemporaryBackups) {
+        return;
     }
+    let Some(application) = state.applications.get(&id) else {
+        return;
+    };
+
+    let mut retained = Vec::new();
+    for (service, backups) in application.backups.iter().filter(|(name, _)| is_selected(name)) {
+        retained.extend(surviving_backups(backups, now).into_iter().map(|backup| FinalBackup {
+            workspace: application.workspace,
+            application: application.name.clone(),
+            service: service.clone(),
+            kind: service_kinds::kind_by_name(state, application, service),
+            backup,
+        }));
+    }
+
+    let final_backups = &mut change.state.final_backups;
+    final_backups.extend(retained);
+    final_backups.drain(..final_backups.len().saturating_sub(FINAL_BACKUPS_MAX));
 }
 
-impl Backups {
-    /// The backups that outlive their service: the newest backup, and the backups from earlier deletions. Deleting a
-    /// new, empty service must not drop the backup of its predecessor.
-    fn surviving_backups(&self, now: Timestamp) -> Vec<Backup> {
-        let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
-        let newest = self.kept.iter().rfind(|backup| backup.expires.is_none() || is_final(backup));
-        let newest_as_final = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
-            occasion: Some(BackupReason::Deletion),
-            expires: Some(now.after(REPLACED_DATA_KEPT)),
-            ..backup.clone()
-        });
+/// Gives the services of an application the backups of deleted services with the same names and kinds.
+pub(crate) fn inherit_final_backups(change: &mut Transition<'_>, id: ApplicationId) {
+    let final_backups = std::mem::take(&mut change.state.final_backups);
+    let state = &*change.state;
+    let is_inherited = |final_backup: &FinalBackup| {
+        state.applications.get(&id).is_some_and(|heir| {
+            let kind = service_kinds::kind_by_name(state, heir, &final_backup.service);
+            heir.workspace == final_backup.workspace
+                && heir.name.is_same(final_backup.application.as_str())
+                && kind.is_some()
+                && (final_backup.kind.is_none() || final_backup.kind == kind)
+        })
+    };
 
-        self.kept.iter().filter(|backup| is_final(backup)).cloned().chain(newest_as_final).collect()
-    }
-}
-
-impl Transition<'_> {
-    /// Orders a backup of each service of an application that is about to be deleted.
-    pub(crate) fn order_final_backups(&mut self, id: ApplicationId) {
-        let Some(application) = self.state.applications.get(&id) else {
-            return;
-        };
-
-        let services = self.state.final_backup_services(application);
-        for service in services {
-            self.submit_order(id, &service, final_order());
-        }
-    }
-
-    /// Ends a deletion whose backup failed, unless the data has turned out to be gone anyway.
-    pub(super) fn fail_deletion(&mut self, id: ApplicationId, service: &ServiceName, reason: &str) {
-        let Some(application) = self.state.applications.get(&id) else {
-            return;
-        };
-        let Some(record) = self.state.running_job(application) else {
-            return;
-        };
-        let is_backing_up = record.job.kind == JobKind::Delete && record.step() == Some(StepName::BackUp);
-        if !is_backing_up || !self.state.can_back_up(id, service) {
-            return;
-        }
-
-        let failure = JobFailure::new(
-            StepName::BackUp,
-            "backup_failed",
-            format!(
-                "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
-                truncate_message(reason).trim_end_matches('.'),
-                application.name
-            ),
-        );
-        let job = record.job.id;
-        self.end_and_undo(job, Some(failure));
-    }
-
-    /// Keeps the last backup of each selected service, which is about to be removed from its application.
-    pub(crate) fn keep_final_backups(&mut self, id: ApplicationId, is_selected: impl Fn(&ServiceName) -> bool) {
-        let now = self.now();
-        let state = &*self.state;
-        if !state.supports(Feature::TemporaryBackups) {
-            return;
-        }
-        let Some(application) = state.applications.get(&id) else {
-            return;
-        };
-
-        let mut retained = Vec::new();
-        for (service, backups) in application.backups.iter().filter(|(name, _)| is_selected(name)) {
-            retained.extend(backups.surviving_backups(now).into_iter().map(|backup| FinalBackup {
-                workspace: application.workspace,
-                application: application.name.clone(),
-                service: service.clone(),
-                kind: state.kind_by_name(application, service),
-                backup,
-            }));
-        }
-
-        let final_backups = &mut self.state.final_backups;
-        final_backups.extend(retained);
-        final_backups.drain(..final_backups.len().saturating_sub(FINAL_BACKUPS_MAX));
-    }
-
-    /// Gives the services of an application the backups of deleted services with the same names and kinds.
-    pub(crate) fn inherit_final_backups(&mut self, id: ApplicationId) {
-        let final_backups = std::mem::take(&mut self.state.final_backups);
-        let state = &*self.state;
-        let is_inherited = |final_backup: &FinalBackup| {
-            state.applications.get(&id).is_some_and(|heir| {
-                let kind = state.kind_by_name(heir, &final_backup.service);
-                heir.workspace == final_backup.workspace
-                    && heir.name.is_same(final_backup.application.as_str())
-                    && kind.is_some()
-                    && (final_backup.kind.is_none() || final_backup.kind == kind)
-            })
-        };
-
-        let (inherited, others): (Vec<_>, _) = final_backups.into_iter().partition(is_inherited);
-        self.state.final_backups = others;
-        for final_backup in inherited {
-            if let Some(backups) = self.backups(id, &final_backup.service) {
-                backups.add(final_backup.backup);
-            }
+    let (inherited, others): (Vec<_>, _) = final_backups.into_iter().partition(is_inherited);
+    change.state.final_backups = others;
+    for final_backup in inherited {
+        if let Some(backups) = backups_mut(change, id, &final_backup.service) {
+            backups.add(final_backup.backup);
         }
     }
 }

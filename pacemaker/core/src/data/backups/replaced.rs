@@ -7,11 +7,11 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
-use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::data::backups::DueOrder;
+use crate::data::backups::plans::backups_mut;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::copies;
 use crate::records::backups::BackupLocation;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -41,9 +41,9 @@ impl LogCommand for DeleteBackup {
         let application = self.application;
         let service = &self.service;
         change.state.find_application(application)?;
-        let backup = change.state.backup(application, service, Some(self.number))?;
+        let backup = copies::backup(change.state, application, service, Some(self.number))?;
 
-        let Some(backups) = change.backups(application, service) else {
+        let Some(backups) = backups_mut(change, application, service) else {
             return Ok(Outcome::Done);
         };
         let source = backups.wanted.as_ref().and_then(BackupOrder::source);
@@ -63,37 +63,5 @@ impl LogCommand for DeleteBackup {
             application.remove_from_points(service, |backup| backup == Some(self.number));
         }
         Ok(Outcome::Done)
-    }
-}
-
-impl State {
-    /// Replaced data that has been kept long enough.
-    pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
-        self.all_backups()
-            .flat_map(|(application, service, backups)| {
-                let expired = backups
-                    .kept
-                    .iter()
-                    .filter(|backup| backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now));
-                expired.map(|backup| DeleteBackup {
-                    application: application.id,
-                    service: service.clone(),
-                    number: backup.number,
-                })
-            })
-            .collect()
-    }
-
-    /// Data next to the live data that must be deleted, with the orders that put it there.
-    pub fn discarded_data(&self) -> Vec<DueOrder> {
-        self.all_backups()
-            .flat_map(|(application, service, backups)| {
-                backups.discarded.iter().map(move |order| DueOrder {
-                    application: application.id,
-                    service: service.clone(),
-                    order: BackupOrder::backup(*order),
-                })
-            })
-            .collect()
     }
 }

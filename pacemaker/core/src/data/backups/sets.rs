@@ -10,10 +10,13 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::DueOrder;
+use crate::data::backups::{check_restorable, submit_order};
+use crate::data::jobs::DueOrder;
+use crate::data::lost::place_lost_data;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::{backups, data_owners, losses};
 use crate::records::backups::LastSet;
-use crate::records::backups::orders::{BackupOrder, OrderStage};
+use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -53,7 +56,7 @@ impl LogCommand for BackUpSet {
             .services
             .iter()
             .map(|service| service.name.clone())
-            .filter(|name| state.can_back_up(id, name) || state.loss_of(application, name).is_some())
+            .filter(|name| backups::can_back_up(state, id, name) || losses::loss_of(state, application, name).is_some())
             .collect();
         let last_set = application.last_set.as_ref();
         let set = BackupSet {
@@ -64,8 +67,8 @@ impl LogCommand for BackUpSet {
         let order = BackupOrder { set: Some(set), ..BackupOrder::backup(0) };
 
         let check = |service: &ServiceName| {
-            state.check_not_lost(application, service)?;
-            state.check_not_moving(application, service)?;
+            losses::check_not_lost(state, application, service)?;
+            data_owners::check_not_moving(state, application, service)?;
             application.is_new_order(service, &order).map(drop)
         };
         if self.is_for_cluster && services.iter().any(|service| check(service).is_ok()) {
@@ -77,7 +80,7 @@ impl LogCommand for BackUpSet {
             return Err(RejectionCode::Invalid.with(reason));
         }
 
-        change.order_set(id, services.into_iter().map(|service| (service, order.clone())).collect());
+        order_set(change, id, services.into_iter().map(|service| (service, order.clone())).collect());
         Ok(Outcome::Done)
     }
 }
@@ -115,83 +118,71 @@ impl LogCommand for RestoreSet {
             return Err(RejectionCode::Invalid.with(reason));
         };
 
-        change.restore_set(id, orders)?;
+        restore_set(change, id, orders)?;
         Ok(Outcome::Done)
     }
 }
 
-impl Transition<'_> {
-    /// Orders the restores of a set, unless they are running already.
-    pub(crate) fn restore_set(
-        &mut self,
-        id: ApplicationId,
-        orders: Vec<(ServiceName, BackupOrder)>,
-    ) -> Result<(), Rejection> {
-        let state = &*self.state;
-        let application = self.state.find_application(id)?;
+/// Orders the restores of a set, unless they are running already.
+pub(crate) fn restore_set(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    orders: Vec<(ServiceName, BackupOrder)>,
+) -> Result<(), Rejection> {
+    let state = &*change.state;
+    let application = change.state.find_application(id)?;
 
-        for (service, order) in &orders {
-            state.check_not_moving(application, service)?;
-            state.check_restorable(application, service)?;
-            if !application.is_new_order(service, order)? {
-                return Ok(());
-            }
+    for (service, order) in &orders {
+        data_owners::check_not_moving(state, application, service)?;
+        check_restorable(state, application, service)?;
+        if !application.is_new_order(service, order)? {
+            return Ok(());
         }
-
-        for (service, _) in &orders {
-            self.place_lost_data(id, service)?;
-        }
-        self.order_set(id, orders);
-        Ok(())
     }
 
-    fn order_set(&mut self, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
-        let services = orders.iter().map(|(service, _)| service.clone()).collect();
-        let number = orders.iter().find_map(|(_, order)| order.set).map_or(0, |set| set.number);
-        for (service, order) in orders {
-            self.submit_order(id, &service, order);
-        }
+    for (service, _) in &orders {
+        place_lost_data(change, id, service)?;
+    }
+    order_set(change, id, orders);
+    Ok(())
+}
 
-        // The backups of a point have no set of their own.
-        if let Some(application) = self.application(id)
-            && number > 0
-        {
-            let last = application.last_set.get_or_insert_default();
-            *last = LastSet { number: last.number.max(number), services };
-        }
+fn order_set(change: &mut Transition<'_>, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
+    let services = orders.iter().map(|(service, _)| service.clone()).collect();
+    let number = orders.iter().find_map(|(_, order)| order.set).map_or(0, |set| set.number);
+    for (service, order) in orders {
+        submit_order(change, id, &service, order);
+    }
+
+    // The backups of a point have no set of their own.
+    if let Some(application) = change.application(id)
+        && number > 0
+    {
+        let last = application.last_set.get_or_insert_default();
+        *last = LastSet { number: last.number.max(number), services };
     }
 }
 
-impl State {
-    /// The other orders of an order's set that are in progress.
-    pub(crate) fn rest_of_set(
-        &self,
-        application: ApplicationId,
-        own_service: &ServiceName,
-        own_order: &BackupOrder,
-    ) -> Vec<DueOrder> {
-        if own_order.set.is_none() {
-            return Vec::new();
-        }
-
-        self.applications
-            .get(&application)
-            .into_iter()
-            .flat_map(|owner| &owner.backups)
-            .filter(|(service, _)| *service != own_service)
-            .filter_map(|(service, backups)| {
-                let order = backups.wanted.clone().filter(|order| order.set == own_order.set)?;
-                Some(DueOrder { application, service: service.clone(), order })
-            })
-            .collect()
+/// The other orders of an order's set that are in progress.
+pub fn rest_of_set(
+    state: &State,
+    application: ApplicationId,
+    own_service: &ServiceName,
+    own_order: &BackupOrder,
+) -> Vec<DueOrder> {
+    if own_order.set.is_none() {
+        return Vec::new();
     }
 
-    /// True while a directory waits for the backups of the databases, or a loaded backup for the rest of its set.
-    pub fn waits_for_set(&self, due: &DueOrder) -> bool {
-        if due.order.loads_backup() {
-            return due.order.stage == Some(OrderStage::Loaded);
-        }
-        let is_directory = |member: &DueOrder| self.is_directory(member.application, &member.service);
-        is_directory(due) && !self.rest_of_set(due.application, &due.service, &due.order).iter().all(is_directory)
-    }
+    state
+        .applications
+        .get(&application)
+        .into_iter()
+        .flat_map(|owner| &owner.backups)
+        .filter(|(service, _)| *service != own_service)
+        .filter_map(|(service, backups)| {
+            let order = backups.wanted.clone().filter(|order| order.set == own_order.set)?;
+            Some(DueOrder { application, service: service.clone(), order })
+        })
+        .collect()
 }

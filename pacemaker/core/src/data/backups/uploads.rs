@@ -6,8 +6,11 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::plans::{self, backups_mut};
+use crate::data::backups::{buckets, check_stored};
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::copies;
 use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -37,9 +40,9 @@ impl LogCommand for AddUpload {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        change.state.check_upload(self.application, &self.service)?;
-        change.state.check_stored(&self.content, &self.place)?;
-        change.state.record_object(&self.place);
+        check_upload(change.state, self.application, &self.service)?;
+        check_stored(change.state, &self.content, &self.place)?;
+        buckets::record_object(change.state, &self.place);
 
         let now = change.now();
         let protocol = change.state.protocol;
@@ -50,21 +53,19 @@ impl LogCommand for AddUpload {
             occasion: Some(BackupReason::Upload),
             ..Backup::new(now, self.content.clone(), self.place.clone())
         };
-        if let Some(backups) = change.backups(self.application, &self.service) {
+        if let Some(backups) = backups_mut(change, self.application, &self.service) {
             backups.add(backup);
-            backups.prune(protocol);
+            plans::prune(backups, protocol);
         }
 
         Ok(Outcome::Done)
     }
 }
 
-impl State {
-    /// Checks that a service can have backups, before any bytes are stored.
-    ///
-    /// # Errors
-    /// If there is no such service, or its kind has no backups.
-    pub fn check_upload(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
-        self.check_backed_up(self.find_application(id)?, service)
-    }
+/// Checks that a service can have backups, before any bytes are stored.
+///
+/// # Errors
+/// If there is no such service, or its kind has no backups.
+pub fn check_upload(state: &State, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
+    copies::check_backed_up(state, state.find_application(id)?, service)
 }

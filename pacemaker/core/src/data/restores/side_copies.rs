@@ -8,8 +8,10 @@ use common::manifest::service::{ExportedData, exported_data, runs_in_image};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::data::backups::{self, stored_backup};
 use crate::limits::COPIES_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::{copies, data_owners, losses, service_kinds};
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -40,17 +42,17 @@ impl LogCommand for CopyBackup {
         let state = &*change.state;
         let service = &self.service;
         let application = state.find_application(self.application)?;
-        state.check_backed_up(application, service)?;
-        state.check_not_moving(application, service)?;
-        state.check_not_lost(application, service)?;
+        copies::check_backed_up(state, application, service)?;
+        data_owners::check_not_moving(state, application, service)?;
+        losses::check_not_lost(state, application, service)?;
         self.check_possible(state)?;
 
         let order = BackupOrder::new(OrderKind::Copy {
-            source: state.stored_backup(self.application, service, self.backup)?,
+            source: stored_backup(state, self.application, service, self.backup)?,
             name: self.name.clone(),
         });
         if application.is_new_order(service, &order)? {
-            change.submit_order(self.application, service, order);
+            backups::submit_order(change, self.application, service, order);
         }
         Ok(Outcome::Done)
     }
@@ -62,7 +64,7 @@ impl CopyBackup {
         let name = &self.name;
         let service = &self.service;
         let application = state.find_application(self.application)?;
-        let kind = state.kind_by_name(application, service);
+        let kind = service_kinds::kind_by_name(state, application, service);
         let has_no_copies = |kind| exported_data(kind) == ExportedData::All || runs_in_image(kind);
 
         let copies = application.backups.iter().flat_map(|(original, backups)| {

@@ -8,14 +8,18 @@
 //! no free node. Routers hold the requests meanwhile.
 
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::FILESYSTEM;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::data::backups::DueOrder;
-use crate::instances::is_type_settled;
+use crate::data::backups::plans::backups_mut;
+use crate::data::backups::sets;
+use crate::data::jobs::{self, DueOrder};
+use crate::instances::progress::is_type_settled;
+use crate::jobs::run::end_runs;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::{Application, VersionGoal};
+use crate::lookups::{losses, service_kinds, suitable_nodes};
+use crate::managed_servers;
+use crate::records::applications::VersionGoal;
 use crate::records::backups::orders::OrderStage;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -51,12 +55,12 @@ impl LogCommand for RecordLoaded {
     /// Repeating it changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.application;
-        let Some(order) = change.state.pending_order(id, &self.service, self.order) else {
+        let Some(order) = jobs::pending_order(change.state, id, &self.service, self.order) else {
             return Err(stale(format!("order {} has ended", self.order)));
         };
 
         if self.is_undone {
-            if let Some(order) = change.backups(id, &self.service).and_then(|backups| backups.wanted.as_mut()) {
+            if let Some(order) = backups_mut(change, id, &self.service).and_then(|backups| backups.wanted.as_mut()) {
                 order.stage = None;
             }
             if let Some(application) = change.application(id) {
@@ -69,93 +73,76 @@ impl LogCommand for RecordLoaded {
         }
 
         // No data of a set is replaced before all of it is loaded.
-        let rest_of_set = change.state.rest_of_set(id, &self.service, order);
+        let rest_of_set = sets::rest_of_set(change.state, id, &self.service, order);
         if rest_of_set.iter().any(|other| other.order.stage.is_none()) {
-            change.set_stage(id, &self.service, OrderStage::Loaded);
+            set_stage(change, id, &self.service, OrderStage::Loaded);
             return Ok(Outcome::Done);
         }
 
         let services: Vec<_> = rest_of_set.iter().map(|other| &other.service).chain([&self.service]).collect();
         let must_stop =
-            order.moves().is_some() || services.iter().any(|service| change.state.uses_directory(id, service));
+            order.moves().is_some() || services.iter().any(|service| uses_directory(change.state, id, service));
         let stage = if must_stop { OrderStage::Holding } else { OrderStage::Switching };
         for service in services {
-            change.set_stage(id, service, stage);
+            set_stage(change, id, service, stage);
         }
 
         Ok(Outcome::Done)
     }
 }
 
-impl State {
-    /// True for files, on a node or on shared storage.
-    pub fn is_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let kind = self.applications.get(&id).and_then(|application| self.kind_by_name(application, service));
-        kind.is_some_and(|kind| kind.as_str() == FILESYSTEM)
+fn uses_directory(state: &State, id: ApplicationId, service: &ServiceName) -> bool {
+    let current = state.current_version_of(id);
+    service_kinds::is_directory(state, id, service)
+        && current.is_some_and(|version| version.spec.services.iter().any(|spec| spec.name == *service))
+}
+
+pub(crate) fn set_stage(change: &mut Transition<'_>, id: ApplicationId, service: &ServiceName, stage: OrderStage) {
+    if let Some(order) = backups_mut(change, id, service).and_then(|backups| backups.wanted.as_mut()) {
+        order.stage = Some(stage);
     }
 
-    fn uses_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let current = self.current_version_of(id);
-        self.is_directory(id, service)
-            && current.is_some_and(|version| version.spec.services.iter().any(|spec| spec.name == *service))
+    if stage != OrderStage::Loaded
+        && let Some(server) = managed_servers::image_server_mut(change, id, service)
+    {
+        server.is_held = true;
+        server.is_resuming = true;
+    }
+
+    if let Some(application) = change.application(id)
+        && stage == OrderStage::Holding
+    {
+        application.is_held = true;
+        application.is_resuming = true;
+        // Running commands would continue to write to the old files, and report success.
+        end_runs(change, id);
     }
 }
 
-impl Application {
-    /// True while a restore or a move needs the application stopped.
-    pub(crate) fn has_holding_order(&self) -> bool {
-        self.orders().any(|order| order.stage == Some(OrderStage::Holding))
-    }
-}
-
-impl Transition<'_> {
-    pub(crate) fn set_stage(&mut self, id: ApplicationId, service: &ServiceName, stage: OrderStage) {
-        if let Some(order) = self.backups(id, service).and_then(|backups| backups.wanted.as_mut()) {
-            order.stage = Some(stage);
-        }
-
-        if stage != OrderStage::Loaded
-            && let Some(server) = self.image_server(id, service)
-        {
-            server.is_held = true;
-            server.is_resuming = true;
-        }
-
-        if let Some(application) = self.application(id)
-            && stage == OrderStage::Holding
-        {
-            application.is_held = true;
-            application.is_resuming = true;
-            // Running commands would continue to write to the old files, and report success.
-            self.end_runs(id);
-        }
+/// Stops holding requests once the application runs again, or has evidently failed to.
+pub(crate) fn end_resuming(change: &mut Transition<'_>, id: ApplicationId) {
+    let state = &*change.state;
+    let Some(application) = state.applications.get(&id) else {
+        return;
+    };
+    if !application.is_resuming || application.is_held {
+        return;
     }
 
-    /// Stops holding requests once the application runs again, or has evidently failed to.
-    pub(crate) fn end_resuming(&mut self, id: ApplicationId) {
-        let state = &*self.state;
-        let Some(application) = state.applications.get(&id) else {
-            return;
-        };
-        if !application.is_resuming || application.is_held {
-            return;
-        }
+    let is_done = losses::is_missing_data(state, application)
+        || application.current_version().is_none_or(|version| {
+            version.types().all(|spec| {
+                let awaits_instance = version.goal == VersionGoal::Running
+                    && version.quantity(&spec.name) > 0
+                    && suitable_nodes::has_feasible_node(state, spec, &[])
+                    && !state
+                        .instances_of(version)
+                        .any(|instance| instance.assigned && instance.instance_type == spec.name);
+                !awaits_instance && is_type_settled(state, application, version, spec)
+            })
+        });
 
-        let is_done = state.is_missing_data(application)
-            || application.current_version().is_none_or(|version| {
-                version.types().all(|spec| {
-                    let awaits_instance = version.goal == VersionGoal::Running
-                        && version.quantity(&spec.name) > 0
-                        && state.has_feasible_node(spec, &[])
-                        && !state
-                            .instances_of(version)
-                            .any(|instance| instance.assigned && instance.instance_type == spec.name);
-                    !awaits_instance && is_type_settled(state, application, version, spec)
-                })
-            });
-
-        if is_done && let Some(application) = self.application(id) {
-            application.is_resuming = false;
-        }
+    if is_done && let Some(application) = change.application(id) {
+        application.is_resuming = false;
     }
 }

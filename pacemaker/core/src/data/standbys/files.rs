@@ -6,16 +6,16 @@
 //! All directories of an application are on one node, so they share one standby. `takeover` continues with the standby,
 //! and rescues what the old machine has. `explain` describes the standby to users.
 
-mod explain;
-pub(crate) mod takeover;
+pub mod takeover;
 
-use common::assignment::copy_directory;
 use common::id::{ApplicationId, NodeId};
 use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::data::file_copies;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::{data_owners, file_nodes};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::replication::{FileStandby, NodeCopy};
@@ -50,7 +50,7 @@ impl LogCommand for StepFileStandby {
         let FileStandbyStep::Place(node) = self.step else {
             return None;
         };
-        let (application, service) = state.service_with_files(self.application)?;
+        let (application, service) = data_owners::service_with_files(state, self.application)?;
         let node = state.describe_node(node);
         let text = format!("started a standby of `{service}` on {node}");
         Some(AuditMessage::application(application, text))
@@ -59,13 +59,13 @@ impl LogCommand for StepFileStandby {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.application;
         let number = change.index().0;
-        let Some((_, record)) = change.state.active_standby(id) else {
+        let Some((_, record)) = active_standby(change.state, id) else {
             return Err(stale("the standby gets no changes now"));
         };
 
         let mut record = record.clone();
         match &self.step {
-            FileStandbyStep::Place(node) if change.state.nodes_for_files(id).contains(node) => {
+            FileStandbyStep::Place(node) if file_nodes::nodes_for_files(change.state, id).contains(node) => {
                 let existing = record.copies().find(|copy| copy.node == *node);
                 record.target = Some(existing.unwrap_or(NodeCopy { node: *node, number }));
             }
@@ -81,98 +81,67 @@ impl LogCommand for StepFileStandby {
             }
         }
 
-        change.update_file_standby(id, |current| *current = record);
+        file_copies::update_file_standby(change, id, |current| *current = record);
         Ok(Outcome::Done)
     }
 }
 
-impl FileStandby {
-    /// Gives up the copy on a node.
-    pub(crate) fn abandon_copy_on(&mut self, node: NodeId) {
-        self.target.take_if(|copy| copy.node == node);
-        self.complete.take_if(|(copy, _)| copy.node == node);
-    }
+/// Gives up the copy on a node.
+fn abandon_copy_on(standby: &mut FileStandby, node: NodeId) {
+    standby.target.take_if(|copy| copy.node == node);
+    standby.complete.take_if(|(copy, _)| copy.node == node);
 }
 
-impl State {
-    /// The node whose files can be copied now, and their standby. None while a restore or a move is changing the
-    /// files, because the standby must not copy them half done.
-    pub fn active_standby(&self, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
-        let owner = self.applications.get(&id)?;
-        if !owner.file_standby.is_wanted {
-            return None;
+/// The node whose files can be copied now, and their standby. None while a restore or a move is changing the
+/// files, because the standby must not copy them half done.
+pub fn active_standby(state: &State, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
+    let owner = state.applications.get(&id)?;
+    if !owner.file_standby.is_wanted {
+        return None;
+    }
+
+    let node = node_of_steady_files(state, owner)?;
+    Some((node, &*owner.file_standby))
+}
+
+/// The node with the files of an application, if it responds and nothing replaces or moves them.
+pub fn node_of_steady_files(state: &State, owner: &Application) -> Option<NodeId> {
+    let is_steady = !owner.is_held
+        && owner.current.is_some()
+        && owner.lost.is_empty()
+        && owner.directory_names().next().is_some()
+        && owner.orders().all(|order| order.moves().is_none() && !order.is_switching());
+    owner.data_node.filter(|node| is_steady && !state.is_silent(*node))
+}
+
+/// Adds or removes the standby of an application's files.
+pub(crate) fn want_file_standby(change: &mut Transition<'_>, id: ApplicationId, is_wanted: bool) {
+    file_copies::update_file_standby(change, id, |record| {
+        record.is_wanted = is_wanted;
+        if !is_wanted {
+            record.target = None;
+            record.complete = None;
+            record.trouble = None;
         }
-
-        let node = self.node_of_steady_files(owner)?;
-        Some((node, &*owner.file_standby))
-    }
-
-    /// True if a node should give its standbys to other nodes. A node that only reboots keeps them.
-    pub fn is_being_emptied(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(|node| node.is_draining && !node.is_shutting_down)
-    }
-
-    /// The node with the files of an application, if it responds and nothing replaces or moves them.
-    pub(crate) fn node_of_steady_files(&self, owner: &Application) -> Option<NodeId> {
-        let is_steady = !owner.is_held
-            && owner.current.is_some()
-            && owner.lost.is_empty()
-            && owner.directory_names().next().is_some()
-            && owner.orders().all(|order| order.moves().is_none() && !order.is_switching());
-        owner.data_node.filter(|node| is_steady && !self.is_silent(*node))
-    }
+    });
 }
 
-impl Transition<'_> {
-    /// Adds or removes the standby of an application's files.
-    pub(crate) fn want_file_standby(&mut self, id: ApplicationId, is_wanted: bool) {
-        self.update_file_standby(id, |record| {
-            record.is_wanted = is_wanted;
-            if !is_wanted {
-                record.target = None;
-                record.complete = None;
-                record.trouble = None;
-            }
-        });
-    }
+/// Takes a node that is being removed out of all standbys.
+pub(crate) fn remove_from_file_standbys(change: &mut Transition<'_>, node: NodeId) {
+    let affected = change.state.applications.values().filter(|owner| {
+        let record = &owner.file_standby;
+        record.former.contains_key(&node) || record.copies().any(|copy| copy.node == node)
+    });
 
-    /// Takes a node that is being removed out of all standbys.
-    pub(crate) fn remove_from_file_standbys(&mut self, node: NodeId) {
-        let affected = self.state.applications.values().filter(|owner| {
-            let record = &owner.file_standby;
-            record.former.contains_key(&node) || record.copies().any(|copy| copy.node == node)
+    for id in affected.map(|owner| owner.id).collect::<Vec<_>>() {
+        file_copies::update_file_standby(change, id, |record| {
+            abandon_copy_on(record, node);
+            record.former.remove(&node);
         });
-
-        for id in affected.map(|owner| owner.id).collect::<Vec<_>>() {
-            self.update_file_standby(id, |record| {
-                record.abandon_copy_on(node);
-                record.former.remove(&node);
+        if !takeover::files_left_on(change.state, id, node).is_empty() {
+            file_copies::update_set_aside(change, id, |backups| {
+                backups.retain(|backup| backup.left_on != Some(node));
             });
-            if !self.state.files_left_on(id, node).is_empty() {
-                self.update_set_aside(id, |backups| {
-                    backups.retain(|backup| backup.left_on != Some(node));
-                });
-            }
-        }
-    }
-
-    /// Changes a standby, and tells the nodes to delete the copies that it no longer has, with their indexes.
-    pub(crate) fn update_file_standby(&mut self, id: ApplicationId, update: impl FnOnce(&mut FileStandby)) {
-        let Some(owner) = self.application(id) else {
-            return;
-        };
-
-        let record = &mut owner.file_standby;
-        let primary = owner.data_node;
-        let mut retired: Vec<NodeCopy> = record.copies().collect();
-        update(record);
-        retired.retain(|old| record.copies().all(|copy| copy != *old));
-        retired.dedup();
-
-        for copy in retired {
-            for node in primary.into_iter().chain([copy.node]) {
-                self.delete_directory(node, id, copy_directory(copy.number));
-            }
         }
     }
 }

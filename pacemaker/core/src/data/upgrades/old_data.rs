@@ -7,9 +7,9 @@
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
-use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::data::upgrades::find_upgradable_server;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -43,8 +43,8 @@ impl LogCommand for DeleteOldData {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let server = change.state.find_upgradable_server(self.application, &self.service, None)?;
-        if server.last_upgrade().is_none() {
+        let server = find_upgradable_server(change.state, self.application, &self.service, None)?;
+        if last_upgrade(server).is_none() {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
             return Err(RejectionCode::Invalid.with(reason));
         }
@@ -75,24 +75,7 @@ impl LogCommand for RecordOldDataDeleted {
     }
 }
 
-impl Application {
-    /// The last upgrade of a server whose old data is kept, with the number of that data.
-    pub(crate) fn last_upgrade(&self) -> Option<(u64, UpgradeView)> {
-        self.old_data.iter().rev().find_map(|old| Some((old.number, old.kept?)))
-    }
-}
-
-impl State {
-    /// Old data that must be deleted, as the commands that record its deletion. The data stays while an upgrade or a
-    /// move may use it.
-    pub fn expired_old_data(&self, now: Timestamp) -> Vec<RecordOldDataDeleted> {
-        self.applications
-            .values()
-            .filter(|server| server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none())
-            .flat_map(|server| {
-                let expired = server.old_data.iter().filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
-                expired.map(|old| RecordOldDataDeleted { server: server.id, number: old.number })
-            })
-            .collect()
-    }
+/// The last upgrade of a server whose old data is kept, with the number of that data.
+pub fn last_upgrade(application: &Application) -> Option<(u64, UpgradeView)> {
+    application.old_data.iter().rev().find_map(|old| Some((old.number, old.kept?)))
 }

@@ -11,120 +11,118 @@ use common::api::VersionState;
 use common::id::{ApplicationId, NodeId, VersionNumber};
 use common::instance::InstanceGoal;
 
+use crate::data::server_pairs;
+use crate::instances::placing;
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::upgrades::UpgradeStep;
+use crate::releases::untouched::adopt_untouched;
+use crate::releases::versions::{set_version_goal, set_version_state};
 use crate::state::State;
 use crate::transition::Transition;
 
-impl Application {
-    /// True during all steps of a minor update with a standby.
-    pub(crate) fn is_rolling(&self) -> bool {
-        self.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_rolling)
-    }
+/// The release that the servers are changing to.
+pub fn rolls_to(application: &Application) -> Option<VersionNumber> {
+    let UpgradeStep::Roll(release) = application.upgrade.as_ref()?.step else {
+        return None;
+    };
+    Some(release)
+}
 
-    /// The release that the servers are changing to.
-    pub(crate) fn rolls_to(&self) -> Option<VersionNumber> {
-        let UpgradeStep::Roll(release) = self.upgrade.as_ref()?.step else {
-            return None;
-        };
-        Some(release)
-    }
-
-    pub(super) fn step_after_fetch(&self) -> UpgradeStep {
-        if self.is_rolling() { UpgradeStep::Roll(VersionNumber(self.last_version)) } else { UpgradeStep::Check }
-    }
-
-    /// Refuses an update while a standby could not take over.
-    pub(super) fn check_ready_to_roll(&self) -> Result<(), Rejection> {
-        if self.wanted_standby().is_none_or(|record| record.successor().is_some() && record.destination.is_none()) {
-            return Ok(());
-        }
-
-        let reason = "its standby is not in sync, or a move is in progress: \
-             try again when `pm service show` says that it is in sync";
-        Err(RejectionCode::Busy.with(reason))
+pub(super) fn step_after_fetch(application: &Application) -> UpgradeStep {
+    if application.is_rolling() {
+        UpgradeStep::Roll(VersionNumber(application.last_version))
+    } else {
+        UpgradeStep::Check
     }
 }
 
-impl State {
-    /// The instance of a managed server on a node.
-    pub(crate) fn server_on(&self, server: &Application, node: NodeId) -> Option<&Instance> {
-        self.instances_of(server.current_version()?).find(|instance| instance.assigned && instance.node == node)
+/// Refuses an update while a standby could not take over.
+pub(super) fn check_ready_to_roll(application: &Application) -> Result<(), Rejection> {
+    if application.wanted_standby().is_none_or(|record| record.successor().is_some() && record.destination.is_none()) {
+        return Ok(());
     }
 
-    /// The instance of a managed server on a node, if it has the release of the update in progress.
-    pub(crate) fn updated_server(&self, server: &Application, node: NodeId) -> Option<&Instance> {
-        let release = server.rolls_to()?;
-        let origins = &server.current_version()?.adopted;
-        self.server_on(server, node).filter(|instance| origins.get(&instance.id) == Some(&release))
+    let reason = "its standby is not in sync, or a move is in progress: \
+         try again when `pm service show` says that it is in sync";
+    Err(RejectionCode::Busy.with(reason))
+}
+
+/// The instance of a managed server on a node.
+pub fn server_on<'a>(state: &'a State, server: &Application, node: NodeId) -> Option<&'a Instance> {
+    state.instances_of(server.current_version()?).find(|instance| instance.assigned && instance.node == node)
+}
+
+/// The instance of a managed server on a node, if it has the release of the update in progress.
+pub fn updated_server<'a>(state: &'a State, server: &Application, node: NodeId) -> Option<&'a Instance> {
+    let release = rolls_to(server)?;
+    let origins = &server.current_version()?.adopted;
+    server_on(state, server, node).filter(|instance| origins.get(&instance.id) == Some(&release))
+}
+
+/// The node of a managed server's standby.
+pub fn standby_node(state: &State, server: ApplicationId) -> Option<NodeId> {
+    state.applications.get(&server)?.wanted_standby()?.standby
+}
+
+/// Replaces the instance of a standby, and keeps its data. The new instance runs `release`, or else the current
+/// release, and starts when the old instance has stopped.
+pub(crate) fn restart_standby(change: &mut Transition<'_>, id: ApplicationId, release: Option<VersionNumber>) {
+    let Some(server) = change.state.applications.get(&id) else {
+        return;
+    };
+    let Some(old) = standby_node(change.state, id).and_then(|node| server_on(change.state, server, node)).cloned()
+    else {
+        return;
+    };
+
+    change.set_exposure(old.id, Exposure::Out);
+    change.set_goal(old.id, InstanceGoal::Registered, false);
+
+    let target = VersionTarget::new(id, old.version);
+    let new = placing::add_instance(change, target, &old.instance_type, old.node, InstanceGoal::Registered);
+    if let Some(version) = change.version(id, old.version)
+        && let Some(release) = release
+    {
+        version.adopted.insert(new, release);
     }
 
-    /// The node of a managed server's standby.
-    pub fn standby_node(&self, server: ApplicationId) -> Option<NodeId> {
-        self.applications.get(&server)?.wanted_standby()?.standby
+    server_pairs::unpair(change, id);
+}
+
+/// Makes the new release current if the primary runs it. Otherwise, the standby returns to the old release.
+pub(super) fn settle_rolling_update(change: &mut Transition<'_>, id: ApplicationId) {
+    let Some(server) = change.state.applications.get(&id) else {
+        return;
+    };
+
+    let is_updated = |node| updated_server(change.state, server, node).is_some();
+    if let Some(from) = server.current
+        && let Some(to) = rolls_to(server)
+        && server.data_node.is_some_and(is_updated)
+    {
+        hand_servers_over(change, id, from, to);
+    } else if standby_node(change.state, id).is_some_and(is_updated) {
+        restart_standby(change, id, None);
     }
 }
 
-impl Transition<'_> {
-    /// Replaces the instance of a standby, and keeps its data. The new instance runs `release`, or else the current
-    /// release, and starts when the old instance has stopped.
-    pub(crate) fn restart_standby(&mut self, id: ApplicationId, release: Option<VersionNumber>) {
-        let Some(server) = self.state.applications.get(&id) else {
-            return;
-        };
-        let Some(old) = self.state.standby_node(id).and_then(|node| self.state.server_on(server, node)).cloned() else {
-            return;
-        };
-
-        self.set_exposure(old.id, Exposure::Out);
-        self.set_goal(old.id, InstanceGoal::Registered, false);
-
-        let target = VersionTarget::new(id, old.version);
-        let new = self.add_instance(target, &old.instance_type, old.node, InstanceGoal::Registered);
-        if let Some(version) = self.version(id, old.version)
-            && let Some(release) = release
-        {
-            version.adopted.insert(new, release);
-        }
-
-        self.unpair(id);
+/// Makes a release current without restarting any server.
+fn hand_servers_over(change: &mut Transition<'_>, id: ApplicationId, from: VersionNumber, to: VersionNumber) {
+    if let Some(version) = change.version(id, to) {
+        version.untouched = version.quantities.keys().cloned().collect();
+        version.goal = VersionGoal::Running;
+        version.state = VersionState::Running;
+        version.is_untried = false;
     }
 
-    /// Makes the new release current if the primary runs it. Otherwise, the standby returns to the old release.
-    pub(super) fn settle_rolling_update(&mut self, id: ApplicationId) {
-        let Some(server) = self.state.applications.get(&id) else {
-            return;
-        };
+    adopt_untouched(change, id, from, to);
+    set_version_goal(change, id, from, VersionGoal::Absent);
+    set_version_state(change, id, from, VersionState::Prepared);
 
-        let is_updated = |node| self.state.updated_server(server, node).is_some();
-        if let Some(from) = server.current
-            && let Some(to) = server.rolls_to()
-            && server.data_node.is_some_and(is_updated)
-        {
-            self.hand_servers_over(id, from, to);
-        } else if self.state.standby_node(id).is_some_and(is_updated) {
-            self.restart_standby(id, None);
-        }
-    }
-
-    /// Makes a release current without restarting any server.
-    fn hand_servers_over(&mut self, id: ApplicationId, from: VersionNumber, to: VersionNumber) {
-        if let Some(version) = self.version(id, to) {
-            version.untouched = version.quantities.keys().cloned().collect();
-            version.goal = VersionGoal::Running;
-            version.state = VersionState::Running;
-            version.is_untried = false;
-        }
-
-        self.adopt_untouched(id, from, to);
-        self.set_version_goal(id, from, VersionGoal::Absent);
-        self.set_version_state(id, from, VersionState::Prepared);
-
-        if let Some(server) = self.application(id) {
-            server.current = Some(to);
-            server.exclusive_owner = Some(to);
-        }
+    if let Some(server) = change.application(id) {
+        server.current = Some(to);
+        server.exclusive_owner = Some(to);
     }
 }

@@ -6,8 +6,7 @@ use common::digest::Digest;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::BackupLocation;
-use crate::records::backups::Backup;
+use crate::records::backups::{Backup, BackupLocation};
 
 /// The archive of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use common::api::services::OrderView;
 use common::id::ServiceName;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, UnknownObject};
+use crate::records::backups::{Backup, UnknownObject};
 use crate::records::services::Move;
 
 /// A pending action on the data of a service.
@@ -147,11 +147,20 @@ impl BackupOrder {
     }
 
     /// The action, as the API shows it. Older clients know no other values.
-    pub(crate) const fn task(&self) -> OrderView {
+    pub const fn task(&self) -> OrderView {
         match self.kind {
             OrderKind::BackUp(_) | OrderKind::Adopt(_) => OrderView::BackUp,
             OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => OrderView::Restore,
             OrderKind::Move { .. } => OrderView::Move,
+        }
+    }
+
+    pub(crate) const fn describe(&self) -> &'static str {
+        match self.kind {
+            OrderKind::BackUp(_) | OrderKind::Adopt(_) => "a backup is being made",
+            OrderKind::Restore { .. } | OrderKind::Copy { .. } => "a backup is being restored",
+            OrderKind::Import(_) => "an import is being moved into place",
+            OrderKind::Move { .. } => "its files are being moved",
         }
     }
 }

@@ -48,7 +48,7 @@ pub enum CronDecision {
         first: Timestamp,
         /// The last slot.
         last: Timestamp,
-        /// The number of slots. [`CRON_MISSED_COUNTED`](crate::limits::CRON_MISSED_COUNTED) means "at least".
+        /// The number of slots. `CRON_MISSED_COUNTED` means "at least".
         count: u64,
         /// True if they were noticed in time, and only had to wait for capacity until the next slot was due. Then they
         /// are skipped, not missed.
@@ -130,7 +130,7 @@ pub struct CronReport {
     pub duration: Span,
     /// How it ended.
     pub result: CronResult,
-    /// The result in one sentence for people, cut to [`MESSAGE_MAX_BYTES`](crate::limits::MESSAGE_MAX_BYTES).
+    /// The result in one sentence for people, cut to `MESSAGE_MAX_BYTES`.
     pub words: String,
 }
 

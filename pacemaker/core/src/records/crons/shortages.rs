@@ -14,19 +14,19 @@ use crate::limits::{CRON_CLOCK_SLACK, CRON_GRACE};
 
 /// A period in which something that was due lacked capacity, by the wall clocks of leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shortage {
-    pub(crate) since: Timestamp,
+pub struct Shortage {
+    pub since: Timestamp,
     /// The last known time of the shortage.
-    pub(crate) until: Timestamp,
+    pub until: Timestamp,
 }
 
 /// Recent shortages of one application, or of all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shortages(BTreeMap<Option<ApplicationId>, Shortage>);
+pub struct Shortages(BTreeMap<Option<ApplicationId>, Shortage>);
 
 impl Shortages {
     /// Drops shortages that ended so long ago that they cannot explain anything that is due.
-    pub(crate) fn forget_old(&mut self, wall: Timestamp) {
+    pub fn forget_old(&mut self, wall: Timestamp) {
         self.0.retain(|_, shortage| {
             if shortage.until > wall.after(CRON_CLOCK_SLACK) {
                 // The clock was ahead, so the real time of this shortage is unknown.
@@ -41,7 +41,7 @@ impl Shortages {
     }
 
     /// Records a shortage that began at `since`, or extends a known shortage. No key means all applications.
-    pub(crate) fn record(&mut self, key: Option<ApplicationId>, since: Timestamp, now: Timestamp) {
+    pub fn record(&mut self, key: Option<ApplicationId>, since: Timestamp, now: Timestamp) {
         let shortage = self.0.entry(key).or_insert(Shortage { since, until: now });
         shortage.since = shortage.since.min(since);
         shortage.until = now;
@@ -52,16 +52,16 @@ impl Shortages {
         self.0.remove(&Some(application));
     }
 
-    pub(crate) fn get(&self, key: Option<ApplicationId>) -> Option<Shortage> {
+    pub fn get(&self, key: Option<ApplicationId>) -> Option<Shortage> {
         self.0.get(&key).copied()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Option<ApplicationId>, Shortage)> {
+    pub fn iter(&self) -> impl Iterator<Item = (Option<ApplicationId>, Shortage)> {
         self.0.iter().map(|(key, shortage)| (*key, *shortage))
     }
 
     /// True if a slot or run that became due at this time was noticed in time, and has lacked capacity ever since.
-    pub(crate) fn covers(&self, application: ApplicationId, due: Timestamp) -> bool {
+    pub fn covers(&self, application: ApplicationId, due: Timestamp) -> bool {
         [Some(application), None]
             .into_iter()
             .filter_map(|key| self.get(key))

@@ -7,8 +7,9 @@ use common::cron::Zone;
 use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, DecideCrons, PromoteVersion, ResumeCron, Rollback, StartCronRun, SuspendCron};
+use pacemaker_core::invariants;
 use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::crons::CronDecision;
+use pacemaker_core::records::crons::decision::CronDecision;
 use proptest::prelude::*;
 use testing::rounds;
 
@@ -260,7 +261,7 @@ proptest! {
         let mut world = world(seed);
         for op in &ops {
             perform(&mut world, op);
-            let violations = world.state.invariants();
+            let violations = invariants::invariants(&world.state);
             prop_assert!(violations.is_empty(), "after {:?}: {:#?}", op, violations);
         }
         world.run_for(HOUR);

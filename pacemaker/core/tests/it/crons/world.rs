@@ -15,14 +15,18 @@ use pacemaker_core::command::{
     AbandonCronRuns, Act, ApplyContext, Command, CommitPackage, DecideCrons, Deploy, InitializeCluster, Outcome,
     RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
 };
-use pacemaker_core::crons::CronPlanner;
 use pacemaker_core::node_reports::NodeReports;
-use pacemaker_core::{State, plan};
+use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
+use pacemaker_core::records::crons::{CronRun, RunPhase};
+use pacemaker_core::{State, invariants};
+use pacemaker_views::crons::calls::cron_call;
+use pacemaker_views::crons::planner::CronPlanner;
+use pacemaker_views::crons::views::cron_run;
+use pacemaker_views::plan::plan;
 
 use crate::generators::{CLUSTER_HOSTNAME, instance_type, node, package, version_spec};
 use crate::random::Random;
 use crate::world::SETTINGS;
-use pacemaker_core::records::crons::{CronGrant, CronReport, CronResult, CronRun, RunPhase};
 
 pub(crate) const SECOND: u64 = 1_000;
 pub(crate) const MINUTE: u64 = 60 * SECOND;
@@ -175,7 +179,7 @@ impl CronWorld {
         let outcome = self.state.apply(command, &ctx);
 
         if self.index.is_multiple_of(self.check_every) {
-            let violations = self.state.invariants();
+            let violations = invariants::invariants(&self.state);
             assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
         }
         outcome
@@ -261,8 +265,8 @@ impl CronWorld {
     /// Makes the request of an attempt that was granted just now.
     pub(crate) fn send(&mut self, grant: CronGrant) {
         let runner = self.leader;
-        assert!(self.state.cron_call(grant, runner).is_some(), "{grant:?}");
-        let run = self.state.cron_run(grant.run).unwrap();
+        assert!(cron_call(&self.state, grant, runner).is_some(), "{grant:?}");
+        let run = cron_run(&self.state, grant.run).unwrap();
 
         let needed_ms = self.random.between(self.duration.0, self.duration.1) / self.granularity * self.granularity;
         let fails = self.fails_one_in > 0 && self.random.one_in(self.fails_one_in);
@@ -316,7 +320,7 @@ impl CronWorld {
     pub(crate) fn deliver_grants(&mut self) {
         let ended = self.wall();
         for (runner, grant) in std::mem::take(&mut self.undelivered) {
-            if self.state.cron_call(grant, runner).is_none() {
+            if cron_call(&self.state, grant, runner).is_none() {
                 continue;
             }
 
@@ -437,7 +441,7 @@ impl CronWorld {
     /// Every run that the state keeps of a cron, oldest first.
     pub(crate) fn runs(&self, application: ApplicationId, name: &str) -> Vec<CronRun> {
         let record = &self.state.applications()[&application].crons[&key(name)];
-        record.runs.iter().map(|run| self.state.cron_run(*run).unwrap().clone()).collect()
+        record.runs.iter().map(|run| cron_run(&self.state, *run).unwrap().clone()).collect()
     }
 
     pub(crate) fn phases(&self, application: ApplicationId, name: &str) -> Vec<RunPhase> {

@@ -5,10 +5,10 @@ use common::cron::Zone;
 use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, DecideCrons};
+use pacemaker_core::records::crons::decision::CronDecision;
 
 use super::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, START, cron, with_crons};
 use crate::random::Random;
-use pacemaker_core::records::crons::CronDecision;
 
 const APPLICATIONS: usize = 100;
 const CRONS_EACH: usize = 10;
@@ -168,6 +168,8 @@ impl Year {
 }
 
 mod gate {
+    use pacemaker_core::invariants;
+
     use super::*;
 
     #[test]
@@ -204,7 +206,7 @@ mod gate {
         }
         year.run_until(Timestamp(year.world.real.0 + 5 * MINUTE));
 
-        assert_eq!(year.world.state.invariants(), Vec::<String>::new());
+        assert_eq!(invariants::invariants(&year.world.state), Vec::<String>::new());
         let SlotCounts { fired, not_fired } = year.check();
         assert!(fired > 25_000 && not_fired < fired / 50, "{fired} {not_fired}");
     }

@@ -7,8 +7,12 @@ use common::manifest::service::{POSTGRES, server};
 use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
 use pacemaker_core::command::{AdoptProtocol, Command, FailRelease, RejectionCode};
-use pacemaker_core::deployment::{CodeSource, DeploymentRequest};
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::applications::view::{application_views, job_view};
+use pacemaker_views::definition::{baseline, compile};
+use pacemaker_views::deployment::images::define_with_images;
+use pacemaker_views::deployment::{CodeSource, DeploymentRequest};
+use pacemaker_views::releases;
 
 use super::generators::sealed;
 use super::{
@@ -139,7 +143,7 @@ fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
         let Command::ChangeSettings(change) = requests::env(DEFAULT, name, Some(plain(value))) else {
             unreachable!("it changes settings");
         };
-        world.state.define_with_images(&change, &|_, _| None).map(|define| define.map(|define| image(*define.wanted)))
+        define_with_images(&world.state, &change, &|_, _| None).map(|define| define.map(|define| image(*define.wanted)))
     };
     assert_eq!(image_after_setting("TAG", "16"), Ok(Some("work:16".to_owned())));
     assert_eq!(image_after_setting("OTHER", "16"), Ok(None));
@@ -216,11 +220,11 @@ fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
     deploy(&mut world, DEFAULT, &manifest("", "", ""));
     add_workspaces(&mut world);
     super::edit(&mut world, |wanted| {
-        wanted.set(&super::type_name("web"), "command", Some("other")).unwrap();
+        compile::set_key(wanted, &super::type_name("web"), "command", Some("other")).unwrap();
     });
 
     let original = application(&world, DEFAULT).id;
-    let content = world.state.deployed(original).unwrap();
+    let content = releases::deploy::deployed(&world.state, original).unwrap();
 
     let derived = requests::derive_all(&world, &requests::deployment(LIVE, content, CodeSource::Promotion(original)));
 
@@ -241,9 +245,9 @@ fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
     let command = requests::deploy(&mut world, DEFAULT, &text).unwrap();
     let mut copy = world.state.clone();
 
-    assert_eq!(copy.set_aside_job(&stub(DEFAULT), &hello()), Some(job));
+    assert_eq!(pacemaker_core::deployment::set_aside_job(&mut copy, &stub(DEFAULT), &hello()), Some(job));
 
-    let rehearsal = copy.rehearse(&[command], world.now, &world.reports).unwrap();
+    let rehearsal = baseline::rehearse(copy, &[command], world.now, &world.reports).unwrap();
     assert!(rehearsal.comparison.iter().any(|effect| effect.part == Part::Code));
 }
 
@@ -263,11 +267,11 @@ fn automatic_rollback_names_the_secret_that_it_revives() {
     let job = application(&world, DEFAULT).job.unwrap();
     finish(&mut world, job);
 
-    let story = world.state.job_view(job, RouterPorts::plain(80)).unwrap().story;
+    let story = job_view(&world.state, job, RouterPorts::plain(80)).unwrap().story;
     let revived = story.comparison.iter().find(|effect| effect.risk == Some(Risk::RevivesSecret));
     assert_eq!(revived.map(|effect| &*effect.name), Some("API_KEY"));
 
-    let view = world.state.application_views(RouterPorts::plain(80)).remove(0);
+    let view = application_views(&world.state, RouterPorts::plain(80)).remove(0);
     let reason = view.versions[0].auto_rollback_reason.clone().unwrap();
     assert!(reason.contains("earlier values again: `API_KEY`"), "{reason}");
 }

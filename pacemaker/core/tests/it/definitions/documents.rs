@@ -3,9 +3,10 @@
 use common::api::comparison::{Part, Risk};
 use common::api::documents::ApplicationDocument;
 use common::secret::Secret;
-use pacemaker_core::definition::{Operation, Unmentioned};
+use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::definition::document::{self, Unmentioned};
 
 use super::generators::{SECRET, sealed};
 use super::risks::risks;
@@ -19,7 +20,7 @@ fn with_variable(name: &str, value: Value) -> Definition {
 fn literal_password_next_to_a_reference_is_exported_by_name_only() {
     let url = ["postgres://app:", SECRET, "@${{app.hostname}}/app"].concat();
 
-    let document = with_variable("STORE", Value::Plain(url)).export();
+    let document = document::export(with_variable("STORE", Value::Plain(url)));
 
     assert!(document.variables.is_empty());
     assert!(document.secrets.contains("STORE"));
@@ -34,7 +35,7 @@ fn name_of_a_secret_is_refused_under_variables() {
             ..ApplicationDocument::default()
         };
 
-        let refusal = current.applied(document, unmentioned).unwrap_err();
+        let refusal = document::applied(current, document, unmentioned).unwrap_err();
 
         assert!(refusal.message.contains("`TOKEN` is a secret"), "{refusal}");
     }
@@ -50,7 +51,7 @@ fn pruning_passwords_opens_access_even_if_the_new_release_has_a_login() {
     let mut current = definition(&world, DEFAULT);
     current.code.as_mut().unwrap().manifest = manifest("", "access: {login: people}", "");
 
-    let wanted = current.applied(ApplicationDocument::default(), Unmentioned::Prune).unwrap();
+    let wanted = document::applied(current, ApplicationDocument::default(), Unmentioned::Prune).unwrap();
     let comparison = run(&mut world, |world| requests::define(world, DEFAULT, wanted, Operation::Edit));
 
     assert_eq!(risks(&comparison), [(Risk::OpensAccess, Part::Access, "web")]);

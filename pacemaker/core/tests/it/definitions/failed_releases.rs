@@ -4,6 +4,7 @@ use common::id::InstanceId;
 use common::revision::Revision;
 use pacemaker_core::command::{Command, StartRun};
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::instances::one_off::one_off;
 
 use super::{DEFAULT, application, begin, deploy, edit, finish, manifest, requests};
 use crate::world::{Behaviour, World};
@@ -17,7 +18,7 @@ fn command_in_a_failed_first_release_binds_the_files_to_its_node() {
     finish(&mut world, job);
     let id = application(&world, DEFAULT).id;
 
-    let (node, assigned) = world.state.one_off((id, None), None, InstanceId(99), &[]).unwrap();
+    let (node, assigned) = one_off(&world.state, (id, None), None, InstanceId(99), &[]).unwrap();
     let run = StartRun {
         target: VersionTarget { application: id, version: assigned.subject.version },
         instance_type: assigned.instance_type,
@@ -46,7 +47,7 @@ fn process_gets_the_commit_if_it_is_a_hash() {
             });
         });
 
-        let (_, assigned) = world.state.one_off((id, None), None, InstanceId(99), &[]).unwrap();
+        let (_, assigned) = one_off(&world.state, (id, None), None, InstanceId(99), &[]).unwrap();
 
         assert_eq!(assigned.env.get("PM_COMMIT").map(String::as_str), expected);
     }

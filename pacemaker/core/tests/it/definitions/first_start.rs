@@ -9,7 +9,12 @@ use common::job::{JobState, StepName};
 use common::manifest::runtime::IMAGE;
 use common::public_url::RouterPorts;
 use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, KeepFoundData, Restart, Rollback, Scale};
+use pacemaker_core::lookups::jobs;
+use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::procedures::first_start::Remedy;
+use pacemaker_views::applications::view::job_view;
+use pacemaker_views::kept_paths;
+use pacemaker_views::procedures::first_start;
 
 use super::{
     DEFAULT, application, begin, definition, deploy, manifest, processes, requests, serve, serve_until, type_name,
@@ -40,12 +45,12 @@ fn report_database(world: &mut World) {
 fn observe(world: &mut World, job: JobId) {
     serve(world);
 
-    let due_visit =
-        world.state.due_visit(job).filter(|due| world.state.has_reports_of(due.application, &world.reports));
-    let command = world.state.correction(job).or_else(|| {
+    let due_visit = first_start::due_visit(&world.state, job)
+        .filter(|due| kept_paths::has_reports_of(&world.state, due.application, &world.reports));
+    let command = first_start::correction(&world.state, job).or_else(|| {
         let due = due_visit?;
         report_database(world);
-        let created = world.state.created_paths(due.application, &BTreeSet::new(), &world.reports);
+        let created = kept_paths::created_paths(&world.state, due.application, &BTreeSet::new(), &world.reports);
         let remedy = if due.keeps { created.map(Remedy::Keep) } else { None };
         Some(ContinueFirstStart { job, findings: Vec::new(), remedy })
     });
@@ -60,12 +65,12 @@ fn observe(world: &mut World, job: JobId) {
 fn finish_observed(world: &mut World, job: JobId) -> String {
     for _ in 0..3_000 {
         if world.job(job).state.is_final() {
-            let view = world.state.job_view(job, RouterPorts::plain(80)).unwrap();
+            let view = job_view(&world.state, job, RouterPorts::plain(80)).unwrap();
             return format!("{:?}", view.story.findings);
         }
         observe(world, job);
     }
-    panic!("stuck: {:#?}", world.state.jobs(None, None, 3));
+    panic!("stuck: {:#?}", jobs::jobs(&world.state, None, None, 3));
 }
 
 fn kept_paths(world: &World) -> String {
@@ -127,9 +132,9 @@ fn only_a_first_start_is_corrected() {
 
 /// Lets the hearts find these paths in every instance that a job is about to replace.
 pub(super) fn answer_searches(world: &mut World, paths: Option<&[KeptPath]>) {
-    let jobs = Vec::from_iter(world.state.due_searches());
+    let jobs = Vec::from_iter(kept_paths::due_searches(&world.state));
     for job in jobs {
-        let (_, instances) = world.state.due_search(job).unwrap();
+        let (_, instances) = due_search(&world.state, job).unwrap();
         let answer = |(id, node)| (id, node, paths.map(<[KeptPath]>::to_vec));
         let results = instances.into_iter().map(answer).collect();
         let command = Command::KeepFoundData(KeepFoundData { job, results });
@@ -140,7 +145,7 @@ pub(super) fn answer_searches(world: &mut World, paths: Option<&[KeptPath]>) {
 /// Runs a job whose search finds `notes.db`, which no report has mentioned.
 fn run_with_database(world: &mut World, command: &Command) {
     let job = begin(world, command, Behaviour::Good);
-    serve_until(world, |world| world.state.due_search(job).is_some() || world.job(job).state.is_final());
+    serve_until(world, |world| due_search(&world.state, job).is_some() || world.job(job).state.is_final());
     answer_searches(world, Some(&["notes.db".to_owned().try_into().unwrap()]));
     serve_until(world, |world| world.job(job).state.is_final());
     assert_eq!(world.job(job).state, JobState::Succeeded);
@@ -213,7 +218,7 @@ fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
     let mut world = cluster_with_two_releases(PLANNED);
     let command = unobserved_deployment(&mut world, PLANNED);
     let job = begin(&mut world, &command, Behaviour::Good);
-    serve_until(&mut world, |world| world.state.due_search(job).is_some());
+    serve_until(&mut world, |world| due_search(&world.state, job).is_some());
 
     answer_searches(&mut world, None);
 
@@ -237,7 +242,7 @@ fn manifest_of_a_user_is_not_observed() {
 
     deploy(&mut world, DEFAULT, &manifest("", "", ""));
 
-    let jobs = format!("{:?}", world.state.jobs(None, None, 3));
+    let jobs = format!("{:?}", jobs::jobs(&world.state, None, None, 3));
     assert!(!jobs.contains("Observe"), "{jobs}");
 }
 

@@ -3,6 +3,7 @@
 use common::application::VersionSpec;
 use common::manifest::{Fault, parse, parse_with};
 use pacemaker_core::records::definitions::Definition;
+use pacemaker_views::definition::compile;
 
 use super::{manifest, type_name};
 
@@ -13,7 +14,7 @@ fn read_with_override(line: &str, key: &str, value: &str) -> Result<VersionSpec,
 
 fn with_override(key: &str, value: &str) -> Definition {
     let mut definition = Definition::default();
-    definition.set(&type_name("web"), key, Some(value)).unwrap();
+    compile::set_key(&mut definition, &type_name("web"), key, Some(value)).unwrap();
     definition
 }
 
@@ -44,7 +45,7 @@ fn an_override_has_the_effect_of_editing_the_manifest() {
 
 #[test]
 fn unknown_keys_and_invalid_values_are_refused() {
-    let unknown = Definition::default().set(&type_name("web"), "hostnames", Some("example.com"));
+    let unknown = compile::set_key(&mut Definition::default(), &type_name("web"), "hostnames", Some("example.com"));
 
     assert!(unknown.unwrap_err().message.contains("cannot be set"));
     for (key, value) in [("limits.memroy", "1G"), ("memory", "plenty"), ("stop.signal", "STOP"), ("port", "70000")] {

@@ -8,10 +8,14 @@ use common::manifest::service::FILESYSTEM;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{AdoptProtocol, Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint};
+use pacemaker_core::data::backups;
 use pacemaker_core::limits::{POINTS_MAX, PROTECTED_PERIOD, VERSIONS_PER_APPLICATION_MAX};
-use pacemaker_core::protection::{GapHandling, PointDepth, PointRequest};
+use pacemaker_core::protection::has_protection;
+use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointRequest, plan_point};
 use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::records::settings::Value;
+use pacemaker_core::repositories::connection;
+use pacemaker_views::protection::{changes, protection_view};
 
 use super::generators::sealed;
 use super::{DEFAULT, application, definition, deploy, manifest, requests, serve_until, try_run, world_with};
@@ -65,7 +69,7 @@ pub(super) fn write(world: &mut World) {
 }
 
 pub(super) fn points(world: &World) -> Vec<ReturnPoint> {
-    world.state.protection_view(id(world), world.now).unwrap().points
+    protection_view(&world.state, id(world), world.now).unwrap().points
 }
 
 pub(super) fn return_to(world: &World, point: u64, keeps_data: bool) -> Command {
@@ -85,16 +89,16 @@ pub(super) fn request(world: &World, depth: PointDepth) -> PointRequest {
 /// Orders the backups that a point lacks, and then records it.
 pub(super) fn make_point(world: &mut World, request: &PointRequest) {
     let command = |before| Command::MakePoint(MakePoint { request: request.clone(), before });
-    while !world.state.plan_point(request, world.now).is_ready() {
+    while !plan_point(&world.state, request, world.now).is_ready() {
         world.apply(&command(None)).unwrap();
-        serve_until(world, |world| world.state.pending_orders().is_empty());
+        serve_until(world, |world| backups::pending_orders(&world.state).is_empty());
     }
     world.apply(&command(Some("agent: changed it".to_owned()))).unwrap();
 }
 
 /// Makes the points that a trial of a command asks for, as the API does.
 pub(super) fn make_points_before(world: &mut World, command: &Command) {
-    if !world.state.has_protection() {
+    if !has_protection(&world.state) {
         return;
     }
 
@@ -103,7 +107,7 @@ pub(super) fn make_points_before(world: &mut World, command: &Command) {
         return;
     }
 
-    for (application, needed) in world.state.points_before(&after) {
+    for (application, needed) in changes::points_before(&world.state, &after) {
         let request = PointRequest { application, ..request(world, needed.depth) };
         make_point(world, &request);
     }
@@ -151,7 +155,7 @@ fn only_a_change_that_can_write_data_needs_new_backups() {
     make_point(&mut world, &first);
     write(&mut world);
 
-    let missing = |depth| world.state.plan_point(&request(&world, depth), world.now).to_back_up.len();
+    let missing = |depth| plan_point(&world.state, &request(&world, depth), world.now).to_back_up.len();
 
     let depths = [PointDepth::Definition, PointDepth::Recent, PointDepth::Exact];
     assert_eq!(depths.map(missing), [0, 0, SERVICES.len()]);
@@ -165,7 +169,7 @@ fn point_past_the_limit_waits_for_a_person_and_displaces_no_other() {
         make_point(&mut world, &request);
     }
 
-    let plan = world.state.plan_point(&request, world.now);
+    let plan = plan_point(&world.state, &request, world.now);
 
     assert!(!plan.is_possible() && plan.reasons(GapHandling::Wait).unwrap().contains("the limit"));
     assert_eq!(points(&world).len(), POINTS_MAX);
@@ -179,7 +183,7 @@ fn gaps_on_full_disk(world: &mut World) -> Vec<GapHandling> {
 
     let disk = Some(DiskFill { used: 90 << 30, free: 10 << 30 });
     let request = PointRequest { disk, ..request(world, PointDepth::Exact) };
-    let plan = world.state.plan_point(&request, world.now);
+    let plan = plan_point(&world.state, &request, world.now);
 
     assert!(plan.is_possible() && plan.to_back_up.is_empty(), "{plan:?}");
     assert!(plan.gaps[0].reason.contains("would lack `exports`"), "{plan:?}");
@@ -204,7 +208,7 @@ fn shop_of_format_5() -> World {
 
     for before in [None, Some("agent: deploy".to_owned())] {
         world.apply(&Command::MarkPoint(MarkPoint { application, before })).unwrap();
-        serve_until(&mut world, |world| world.state.pending_orders().is_empty());
+        serve_until(&mut world, |world| backups::pending_orders(&world.state).is_empty());
     }
 
     world.adopt_protocol();
@@ -236,7 +240,7 @@ fn undoing_a_renewal_keeps_the_webhook() {
     let watch = Watch { hook_url: Some("https://cluster.test/hook".to_owned()), ..Watch::default() };
     connect(&mut world, application, watch);
 
-    let before = world.state.repository(application).unwrap().clone();
+    let before = connection::repository(&world.state, application).unwrap().clone();
     let renew = RenewRepositoryKeys { application, secrets: sealed(1) };
     try_run(&mut world, &Command::RenewRepositoryKeys(renew)).unwrap();
     let point = points(&world).iter().map(|point| point.number).max().unwrap();
@@ -244,7 +248,7 @@ fn undoing_a_renewal_keeps_the_webhook() {
     let undo = return_to(&world, point, true);
     try_run(&mut world, &undo).unwrap();
 
-    let after = world.state.repository(application).unwrap();
+    let after = connection::repository(&world.state, application).unwrap();
     assert_eq!(after.secrets, before.secrets);
     assert_eq!(after.watch.hook_url, before.watch.hook_url);
 }

@@ -6,7 +6,7 @@ use common::rights::UserRole;
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{ChangeWorkspace, Command, LimitWorkspace, RejectionCode, Restart};
 use pacemaker_core::records::users::{Grant, Scope};
-use pacemaker_core::users::Rights;
+use pacemaker_core::users::rights::{self, Rights};
 
 use super::generators::SECRET;
 use super::{
@@ -95,10 +95,10 @@ fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
     let developer = |scope| Rights::of(Grant { role: UserRole::Developer, scope });
 
     for scope in [original, Scope::Workspace(application(&world, DEFAULT).workspace)] {
-        assert!(world.state.allows(&developer(scope), UserRole::Developer, preview));
-        assert!(!world.state.allows(&developer(scope), UserRole::Operator, preview));
+        assert!(rights::allows(&world.state, &developer(scope), UserRole::Developer, preview));
+        assert!(!rights::allows(&world.state, &developer(scope), UserRole::Operator, preview));
     }
-    assert!(!world.state.allows(&developer(preview), UserRole::Viewer, original));
+    assert!(!rights::allows(&world.state, &developer(preview), UserRole::Viewer, original));
 }
 
 #[test]

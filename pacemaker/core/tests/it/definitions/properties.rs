@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use common::api::documents::ApplicationDocument;
 use common::manifest::runtime::IMAGE;
 use pacemaker_core::command::{Command, DeleteApplication, Outcome, Rejection};
-use pacemaker_core::definition::{Operation, Unmentioned};
-use pacemaker_core::deployment::{CodeSource, DeploymentRequest};
+use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
+use pacemaker_views::definition::document::{self, Unmentioned};
+use pacemaker_views::definition::{compile, previous_code};
+use pacemaker_views::deployment::{CodeSource, DeploymentRequest};
+use pacemaker_views::releases::deploy;
 
 use super::differences::differences;
 use super::generators::{SECRET, choose, random_definition, random_manifest, random_value};
@@ -96,11 +99,11 @@ fn check(world: &mut World, command: &Command) -> Result<(), Rejection> {
 }
 
 fn check_export(world: &mut World, workspace: &str, current: &Definition) {
-    let text = serde_json::to_string(&current.clone().export()).unwrap();
+    let text = serde_json::to_string(&document::export(current.clone())).unwrap();
     assert!(!text.contains(SECRET), "{text}");
 
     for unmentioned in [Unmentioned::Keep, Unmentioned::Prune] {
-        let wanted = current.clone().applied(serde_json::from_str(&text).unwrap(), unmentioned).unwrap();
+        let wanted = document::applied(current.clone(), serde_json::from_str(&text).unwrap(), unmentioned).unwrap();
         let command = requests::define(world, workspace, wanted, Operation::Edit).unwrap();
         assert_eq!(submit(world, &command), Ok((Outcome::Done, Vec::new())), "{unmentioned:?}");
         assert_eq!(definition(world, workspace), *current, "{unmentioned:?}");
@@ -120,7 +123,7 @@ fn set(world: &mut World, workspace: &str) -> Result<(), Rejection> {
     let values = [("command", Some("other")), ("command", None), ("memory", Some("256M")), ("health", Some("off"))];
     let (key, value) = choose(&mut world.random, &values);
     let mut wanted = definition(world, workspace);
-    wanted.set(&type_name(choose(&mut world.random, &["web", "worker"])), key, value)?;
+    compile::set_key(&mut wanted, &type_name(choose(&mut world.random, &["web", "worker"])), key, value)?;
     check(world, &requests::define(world, workspace, wanted, Operation::Edit)?)
 }
 
@@ -185,7 +188,7 @@ fn deploy_in_vain(world: &mut World, workspace: &str) -> Result<(), Rejection> {
 
 fn roll_back_code(world: &mut World, workspace: &str) -> Result<(), Rejection> {
     let before = definition(world, workspace);
-    let Some(release) = application(world, workspace).previous_code().cloned() else {
+    let Some(release) = previous_code(application(world, workspace)).cloned() else {
         return deploy(world, workspace).and_then(|()| roll_back_code(world, workspace));
     };
 
@@ -197,7 +200,7 @@ fn roll_back_code(world: &mut World, workspace: &str) -> Result<(), Rejection> {
 
 fn promote(world: &mut World, workspace: &str) -> Result<(), Rejection> {
     let original = application(world, workspace).id;
-    let content = world.state.deployed(original).unwrap();
+    let content = deploy::deployed(&world.state, original).unwrap();
     let source =
         choose(&mut world.random, &[CodeSource::Promotion(original), CodeSource::PromotionWithSettings(original)]);
     let request = requests::deployment(other_workspace(workspace), content, source);
@@ -230,7 +233,7 @@ fn delete_and_undelete(world: &mut World, workspace: &str) -> Result<(), Rejecti
         let after = definition(world, workspace);
         assert_eq!(after.variables, before.variables);
         assert_eq!(after.access, before.access);
-        assert_eq!(after.export(), before.export());
+        assert_eq!(document::export(after), document::export(before));
     }
     Ok(())
 }
@@ -243,7 +246,7 @@ fn undelete(world: &mut World, workspace: &str) {
 /// Applies the parts of another definition that a file can contain.
 fn apply(world: &mut World, workspace: &str, unmentioned: Unmentioned) -> Result<(), Rejection> {
     let current = definition(world, workspace);
-    let exported = random_definition(world, workspace).export();
+    let exported = document::export(random_definition(world, workspace));
     let document = ApplicationDocument {
         set: exported.set,
         variables: exported.variables,
@@ -259,6 +262,6 @@ fn apply(world: &mut World, workspace: &str, unmentioned: Unmentioned) -> Result
         ..ApplicationDocument::default()
     };
 
-    let wanted = current.applied(document, unmentioned)?;
+    let wanted = document::applied(current, document, unmentioned)?;
     check(world, &requests::define(world, workspace, wanted, Operation::Edit)?)
 }

@@ -5,18 +5,21 @@ use std::collections::BTreeMap;
 use common::application::image::ImageConfig;
 use common::digest::Digest;
 use common::secret::Secret;
-use pacemaker_core::command::{
-    ChangeSettings, Command, DeployedSource, Rejection, Rollback, Scale, SetStopped, StartRun,
-};
-use pacemaker_core::definition::Operation;
-use pacemaker_core::deployment::{
-    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, NewSetting, ResolvedImage,
-    ResolvedImages, Surroundings,
-};
+use pacemaker_core::command::{ChangeSettings, Command, Rejection, Rollback, Scale, SetStopped, StartRun};
+use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::applications::{Version, VersionTarget};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Author;
+use pacemaker_views::definition::previews::define_preview;
+use pacemaker_views::definition::{compile, deleted, operations};
+use pacemaker_views::deployment::images::{ResolvedImage, ResolvedImages};
+use pacemaker_views::deployment::settings::NewSetting;
+use pacemaker_views::deployment::{
+    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, Surroundings,
+    derive_deployment,
+};
+use pacemaker_views::releases::deploy::DeployedSource;
 
 use super::{DEFAULT, PREVIEW, application, definition, hello, stub, type_name};
 use crate::world::World;
@@ -24,7 +27,7 @@ use crate::world::World;
 pub(super) type Request = Result<Command, Rejection>;
 
 pub(super) fn define(world: &World, workspace: &str, wanted: Definition, operation: Operation) -> Request {
-    world.state.define(&stub(workspace), &hello(), wanted, operation).map(Command::Define)
+    compile::define(&world.state, &stub(workspace), &hello(), wanted, operation).map(Command::Define)
 }
 
 pub(super) fn edit(world: &World, workspace: &str, change: impl FnOnce(&mut Definition)) -> Request {
@@ -74,7 +77,7 @@ pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<D
     loop {
         let surroundings =
             Surroundings { reports: &world.reports, images: &images, open: &|_, sealed| Some(sealed.0.clone()) };
-        let lookups = match world.state.derive_deployment(request, surroundings) {
+        let lookups = match derive_deployment(&world.state, request, surroundings) {
             Ok(derived) => return Ok(derived),
             Err(DeploymentError::Refused(rejection)) => return Err(rejection),
             Err(DeploymentError::ImagesNeeded(lookups)) => lookups,
@@ -149,18 +152,18 @@ pub(super) fn start(world: &World, workspace: &str) -> Command {
 }
 
 pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
-    let wanted = definition(world, to).published(definition(world, from));
+    let wanted = operations::published(definition(world, to), definition(world, from));
     let source = DataSource::Published(application(world, from).id);
     define(world, to, wanted, Operation::Transfer(source))
 }
 
 /// Creates or updates the preview of the application in `DEFAULT`.
 pub(super) fn preview(world: &World) -> Request {
-    world.state.define_preview(application(world, DEFAULT).id, &stub(PREVIEW)).map(Command::Define)
+    define_preview(&world.state, application(world, DEFAULT).id, &stub(PREVIEW)).map(Command::Define)
 }
 
 pub(super) fn undelete(world: &World, workspace: &str) -> Request {
-    let wanted = world.state.undeleted(&stub(workspace), &hello())?;
+    let wanted = deleted::undeleted(&world.state, &stub(workspace), &hello())?;
     define(world, workspace, wanted, Operation::Transfer(DataSource::FinalBackups))
 }
 

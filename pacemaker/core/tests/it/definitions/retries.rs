@@ -3,6 +3,7 @@
 use common::api::comparison::Difference;
 use common::job::JobState;
 use pacemaker_core::command::{Command, DeleteApplication, DeleteWithoutBackup};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
 
@@ -61,8 +62,8 @@ fn undelete_can_be_repeated_after_a_failed_restore() {
     let mut world = world_after(Command::DeleteApplication);
     let command = requests::undelete(&world, DEFAULT).unwrap();
     let job = begin(&mut world, &command, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
-    let restore = world.state.pending_orders().remove(0);
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
+    let restore = backups::pending_orders(&world.state).remove(0);
     end_order(&mut world, restore, Some("the disk is full"));
     assert_eq!(finish(&mut world, job), JobState::Failed);
 

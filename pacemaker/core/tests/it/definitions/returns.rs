@@ -8,8 +8,10 @@ use common::id::{ApplicationId, JobId, ServiceName, VersionNumber};
 use common::job::JobState;
 use common::secret::Secret;
 use pacemaker_core::command::{AbortJob, ChangeRule, ChangeWorkspace, Command, RestoreData};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::services::ServiceReference;
+use pacemaker_views::definition::previous_code;
 
 use super::points::{SERVICES, id, return_to, shop, shop_manifest, write};
 use super::{
@@ -35,7 +37,7 @@ const DISTURBANCES: [(&str, Disturbance); 3] = [
         world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     }),
     ("a failed order", |world, _| {
-        if let Some(due) = world.state.pending_orders().pop() {
+        if let Some(due) = backups::pending_orders(&world.state).pop() {
             end_order(world, due, Some("the disk is full"));
         }
     }),
@@ -150,7 +152,7 @@ fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_ne
         world.behaviours.insert(release, Behaviour::FailsToStart);
     }
 
-    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
     let change = RuleChange::Login { is_on: true };
     let application = id(&world);
     world.apply(&Command::ChangeRule(ChangeRule { application, change })).unwrap();
@@ -215,7 +217,7 @@ fn rollback_that_backs_up_first_has_only_released_steps_in_the_api() {
     for _ in 0..2 {
         deploy(&mut world, DEFAULT, &manifest);
     }
-    let earlier = application(&world, DEFAULT).previous_code().unwrap();
+    let earlier = previous_code(application(&world, DEFAULT)).unwrap();
     let command = requests::reuse(&world, DEFAULT, earlier).unwrap();
 
     let job = job_of(&submit(&mut world, &command).unwrap().0);
@@ -237,8 +239,8 @@ fn abort_does_not_leave_the_newer_release_on_rewound_data() {
         world.behaviours.insert(release, Behaviour::FailsToStart);
     }
 
-    serve_until(&mut world, |world| world.rows != before.rows && world.state.pending_orders().is_empty());
-    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+    serve_until(&mut world, |world| world.rows != before.rows && backups::pending_orders(&world.state).is_empty());
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
 
     for job in [job, *world.job(job).parts.last().unwrap()] {
         assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());

@@ -5,6 +5,7 @@ use common::instance::InstanceState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{FILESYSTEM, POSTGRES, server};
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::definition::previous_code;
 
 use super::generators::sealed;
 use super::{
@@ -121,7 +122,7 @@ fn rollback_revives_a_replaced_secret() {
 #[test]
 fn code_only_rollback_keeps_the_new_secret() {
     let mut world = world_with_replaced_secret();
-    let release = application(&world, DEFAULT).previous_code().unwrap().clone();
+    let release = previous_code(application(&world, DEFAULT)).unwrap().clone();
 
     let comparison = run(&mut world, |world| requests::reuse(world, DEFAULT, &release));
 

@@ -6,6 +6,7 @@ use common::id::JobId;
 use common::job::JobState;
 use common::time::Span;
 use pacemaker_core::command::{AbortJob, Command};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::definitions::Definition;
 
 use super::generators::domain;
@@ -30,7 +31,7 @@ fn begin_publication() -> (World, JobId, Definition) {
 
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
     assert_eq!(count_processes(&world, DEFAULT), [0, 0]);
     (world, job, original)
 }
@@ -78,7 +79,7 @@ fn original_resumes_with_its_domains_if_the_backup_or_the_restore_fails() {
         let (mut world, job, original) = begin_publication();
 
         for outcome in outcomes {
-            let due = world.state.pending_orders().remove(0);
+            let due = backups::pending_orders(&world.state).remove(0);
             end_order(&mut world, due, outcome);
         }
 
@@ -139,15 +140,15 @@ fn aborting_a_publication_cancels_its_restore_and_keeps_the_targets_workers_stop
 
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
 
-    let backup = world.state.pending_orders().remove(0);
+    let backup = backups::pending_orders(&world.state).remove(0);
     end_order(&mut world, backup, None);
-    assert!(world.state.pending_orders()[0].order.source().is_some());
+    assert!(backups::pending_orders(&world.state)[0].order.source().is_some());
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
-    assert!(world.state.pending_orders().is_empty());
+    assert!(backups::pending_orders(&world.state).is_empty());
     assert_eq!(definition(&world, LIVE).stopped, Some(Stopped::Background));
     assert_resumed(&mut world, &original);
 }

@@ -9,8 +9,9 @@ use common::api::{
 use common::id::ServiceName;
 use common::manifest::runtime::IMAGE;
 use pacemaker_core::command::{Command, Rejection, Restart};
-use pacemaker_core::protection::{PointDepth, Policy};
+use pacemaker_core::protection::plan::PointDepth;
 use pacemaker_core::records::definitions::Definition;
+use pacemaker_views::protection::policy::Policy;
 
 use super::generators::choose;
 use super::points::{id, make_point, points, request, return_to, shop_manifest, used_services, write};

@@ -4,6 +4,7 @@ use common::job::JobState;
 use pacemaker_core::command::{Command, Restart};
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::definition::compile;
 
 use super::{DEFAULT, application, begin, edit, finish, manifest, processes, requests, run, type_name, world_with};
 use crate::world::{Behaviour, World};
@@ -14,7 +15,7 @@ fn worlds() -> [World; 2] {
 
 fn new_command(instance_type: &'static str) -> impl FnOnce(&mut Definition) {
     move |wanted| {
-        wanted.set(&type_name(instance_type), "command", Some("other")).unwrap();
+        compile::set_key(wanted, &type_name(instance_type), "command", Some("other")).unwrap();
     }
 }
 

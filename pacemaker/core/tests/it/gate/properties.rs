@@ -11,8 +11,12 @@ use common::routing_table::Route;
 use common::time::Span;
 use pacemaker_core::command::{Act, AdoptProtocol, Command, DecideCrons, Outcome};
 use pacemaker_core::limits::ACTIONS_PER_TICK_MAX;
-use pacemaker_core::records::crons::CronDecision;
-use pacemaker_core::{Planner, State, next_deadline, plan};
+use pacemaker_core::lookups::jobs;
+use pacemaker_core::records::crons::decision::CronDecision;
+use pacemaker_core::{State, invariants};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::plan::{Planner, next_deadline, plan};
+use pacemaker_views::routes::table;
 use proptest::prelude::*;
 use testing::rounds;
 
@@ -93,7 +97,7 @@ proptest! {
     #[test]
     fn invariants_hold_after_every_command(ops in ops(OPS)) {
         run(&ops, |_, after, command, _| {
-            assert_eq!(after.state.invariants(), Vec::<String>::new(), "after {command:?}");
+            assert_eq!(invariants::invariants(&after.state), Vec::<String>::new(), "after {command:?}");
         });
     }
 
@@ -324,7 +328,7 @@ proptest! {
 
 /// Every backend either runs, or is lost while no other backend of its version and type runs.
 fn check_routes(state: &State) {
-    for (name, route) in state.routes().routes {
+    for (name, route) in table::routes(state).routes {
         for backend in &route.backends {
             let instance = &state.instances()[&backend.instance];
             assert!(instance.assigned && instance.goal == InstanceGoal::Running, "{name}");
@@ -383,7 +387,7 @@ fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
 /// Each generation is the index of the last log entry that changed its content.
 fn check_generations(before: &State, after: &State, index: Generation, command: &Command) {
     let expected = |is_changed: bool, earlier: Generation| if is_changed { index } else { earlier };
-    let routes = |state: &State| -> BTreeMap<String, Route> { state.routes().routes };
+    let routes = |state: &State| -> BTreeMap<String, Route> { table::routes(state).routes };
     assert_eq!(
         after.routes_generation(),
         expected(routes(before) != routes(after), before.routes_generation()),
@@ -392,7 +396,8 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
 
     for node in after.nodes() {
         let content = |state: &State, node: NodeId| {
-            state.assignment(node, 1).map(|assignment| Assignment { generation: Generation(0), ..assignment })
+            assignment::assignment(state, node, 1)
+                .map(|assignment| Assignment { generation: Generation(0), ..assignment })
         };
         let earlier = before.assignment_generation(node.id).unwrap_or(index);
         assert_eq!(
@@ -403,7 +408,7 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
         );
     }
 
-    for job in after.jobs(None, None, usize::MAX) {
+    for job in jobs::jobs(after, None, None, usize::MAX) {
         let content = |state: &State, job: JobId| -> Option<Job> { state.job(job).cloned() };
         let earlier = before.job_generation(job.id).unwrap_or(index);
         assert_eq!(

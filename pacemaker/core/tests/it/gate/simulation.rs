@@ -16,13 +16,16 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::protocol::ProtocolVersion;
 use common::routing_table::Backend;
 use common::time::{Span, Timestamp};
+use pacemaker_core::State;
 use pacemaker_core::command::{
     AbortJob, Command, DeleteApplication, DeregisterVersion, DrainNode, PromoteVersion, Restart, Rollback, Scale,
     StartVersion, StopVersion, UndrainNode,
 };
+use pacemaker_core::lookups::jobs;
 use pacemaker_core::records::applications::{VersionGoal, VersionTarget};
 use pacemaker_core::records::instances::{Exposure, Instance};
-use pacemaker_core::{State, plan};
+use pacemaker_views::plan::plan;
+use pacemaker_views::routes::table;
 use testing::rounds;
 
 use crate::crons::world::cron;
@@ -392,7 +395,7 @@ impl Simulation {
 
     /// Without faults, a type that had as many backends as were asked for never has fewer.
     fn check_served(&mut self) {
-        let table = self.world.state.routes();
+        let table = table::routes(&self.world.state);
         for application in self.world.state.applications().values() {
             let Some(current) = application.current else {
                 continue;
@@ -452,7 +455,7 @@ impl Simulation {
             assert!(
                 self.world.now < end,
                 "not at rest: {reason}\njobs {:#?}\nplan {:#?}\ninstances {:#?}",
-                self.world.state.jobs(None, None, 3),
+                jobs::jobs(&self.world.state, None, None, 3),
                 plan(&self.world.state, &self.world.reports, self.world.now),
                 self.world.state.instances().values().collect::<Vec<_>>(),
             );
@@ -546,7 +549,7 @@ fn heart_mismatch(world: &World) -> Option<String> {
 }
 
 fn router_mismatch(world: &World) -> Option<String> {
-    let routes = world.state.routes();
+    let routes = table::routes(&world.state);
     world
         .routers
         .values()

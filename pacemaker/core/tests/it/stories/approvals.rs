@@ -4,8 +4,10 @@ use common::api::protection::ApprovalView;
 use common::digest::Digest;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{AskApproval, Command, DecideApproval, Outcome, Rejection, UseApproval};
+use pacemaker_core::protection::approvals;
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::protection;
 
 use super::hello;
 use super::notifications::{record_alerts, subscribe, titles};
@@ -46,7 +48,7 @@ fn world_with_waiting_request(seed: u64) -> World {
 }
 
 fn approve(world: &mut World, user: &str) -> Result<Outcome, Rejection> {
-    let number = world.state.open_requests(world.now).next().unwrap().view.number;
+    let number = approvals::open_requests(&world.state, world.now).next().unwrap().view.number;
     let Command::LogIn(login) = log_in(user, "approval", password("hash"), None) else {
         panic!("this is not a login");
     };
@@ -73,7 +75,7 @@ fn correct_password_of_another_user_approves_nothing() {
     let refusal = approve(&mut world, "omar").unwrap_err();
 
     assert_eq!(refusal.message, "`omar` is not an approver");
-    assert!(!world.state.is_approved(&repetition(), world.now));
+    assert!(!protection::is_approved(&world.state, &repetition(), world.now));
 }
 
 /// A6
@@ -81,7 +83,7 @@ fn correct_password_of_another_user_approves_nothing() {
 fn proposed_approver_is_known_whatever_the_details_say() {
     let world = world_with_waiting_request(334);
 
-    let is_proposed = |name: &str| world.state.is_proposed_approver(&name.parse().unwrap(), world.now);
+    let is_proposed = |name: &str| protection::is_proposed_approver(&world.state, &name.parse().unwrap(), world.now);
 
     assert!(is_proposed("ines") && !is_proposed("omar"));
 }
@@ -92,6 +94,7 @@ fn approval_expires_after_an_hour() {
 
     approve(&mut world, "laura").unwrap();
 
-    let is_valid_after = |seconds| world.state.is_approved(&repetition(), world.now.after(Span::seconds(seconds)));
+    let is_valid_after =
+        |seconds| protection::is_approved(&world.state, &repetition(), world.now.after(Span::seconds(seconds)));
     assert!(is_valid_after(3_500) && !is_valid_after(3_700));
 }

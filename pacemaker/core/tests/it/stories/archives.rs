@@ -5,10 +5,17 @@ use common::digest::Digest;
 use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode};
-use pacemaker_core::data::{ArchiveEvent, ArchiveGoal, BackupTask};
+use pacemaker_core::data::archives::plans::{ArchiveGoal, archive_goal};
+use pacemaker_core::data::archives::{ArchiveEvent, recovery};
+use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
+use pacemaker_core::lookups::copies;
+use pacemaker_core::packages::stored::referenced_packages;
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_views::data::archives::plans::{files_to_merge, needs_base};
+use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::notifications::alerts;
 
 use super::lost_data::{SHOP, lead_for, lose_node, name, order_task, shop};
 use super::protection::protect;
@@ -24,11 +31,11 @@ fn running_world(seed: u64) -> World {
 }
 
 fn archive(world: &World) -> &Archive {
-    &world.state.backups_of(SHOP, &name()).unwrap().archive
+    &copies::backups_of(&world.state, SHOP, &name()).unwrap().archive
 }
 
 fn view(world: &World) -> ArchiveView {
-    world.state.archive_view(SHOP, &name(), world.now).unwrap()
+    recovery::archive_view(&world.state, SHOP, &name(), world.now).unwrap()
 }
 
 fn record_event(world: &mut World, event: ArchiveEvent) {
@@ -53,7 +60,7 @@ fn next_log_event(world: &mut World) -> ArchiveEvent {
     let (file, head) = store_file(world, "log");
     ArchiveEvent::Log {
         after: archive(world).head.clone().unwrap(),
-        merges: !archive(world).files_to_merge().is_empty(),
+        merges: !files_to_merge(archive(world)).is_empty(),
         file,
         head,
     }
@@ -64,7 +71,7 @@ fn run_archive_round(world: &mut World, after: Span) {
     world.now = world.now.after(after);
     let event = next_log_event(world);
     record_event(world, event);
-    if archive(world).needs_base(world.now) {
+    if needs_base(archive(world), world.now) {
         base(world);
     }
 }
@@ -83,7 +90,7 @@ fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
         run_archive_round(&mut world, MINUTE);
     }
     assert_eq!(archive(&world).files().count(), 1 + 2 + 8);
-    assert!(world.state.referenced_packages().contains(&first));
+    assert!(referenced_packages(&world.state).contains(&first));
 
     for _ in 0..12 * 24 {
         run_archive_round(&mut world, Span::seconds(3_600));
@@ -94,7 +101,7 @@ fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
     };
     assert!(window.until.since(window.from) >= RECOVERY_WINDOW);
     assert!(archive(&world).files().count() <= ARCHIVE_FILES_MAX);
-    assert!(!world.state.referenced_packages().contains(&first));
+    assert!(!referenced_packages(&world.state).contains(&first));
 }
 
 #[test]
@@ -122,7 +129,7 @@ fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
     record_event(&mut world, ArchiveEvent::Gap);
     base(&mut world);
 
-    let problems = world.state.problems_of_backups(world.now).join("\n");
+    let problems = problems_of_backups(&world.state, world.now).join("\n");
     assert!(problems.contains("was not archived"), "{problems}");
     assert_eq!(view(&world).windows.len(), 2);
 
@@ -145,9 +152,9 @@ fn point_in_time_recovery_works_after_the_machine_is_lost() {
     order_task(&mut world, BackupTask::Restore(number));
     lead_for(&mut world, 10_000);
 
-    let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
+    let backups = &copies::backups_of(&world.state, SHOP, &name()).unwrap().kept;
     assert!(backups.iter().any(|backup| Some(backup.number) == number));
-    let goal = world.state.archive_goal(SHOP, &name(), world.now);
+    let goal = archive_goal(&world.state, SHOP, &name(), world.now);
     assert_eq!(goal, Some(ArchiveGoal::Wait), "its new server is empty");
 }
 
@@ -156,12 +163,12 @@ fn a_failing_archive_is_an_alert_until_it_works_again() {
     let mut world = running_world(199);
 
     record_event(&mut world, ArchiveEvent::Status(Some("full".to_owned())));
-    let failing = world.state.alerts(world.now);
+    let failing = alerts::alerts(&world.state, world.now);
     record_event(&mut world, ArchiveEvent::Status(None));
 
     let message = &failing[0].notification;
     assert!(message.title.contains("point-in-time") && message.text.starts_with("full"));
-    assert_eq!(world.state.alerts(world.now), []);
+    assert_eq!(alerts::alerts(&world.state, world.now), []);
 }
 
 #[test]
@@ -174,7 +181,7 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
     let source_with = |world: &mut World, chains: &[Chain]| {
         record_event(world, ArchiveEvent::Found(chains.to_vec()));
         order_task(world, BackupTask::Restore(None));
-        let source = world.state.pending_orders().remove(0).order.source().cloned().unwrap();
+        let source = backups::pending_orders(&world.state).remove(0).order.source().cloned().unwrap();
         super::lost_data::record_outcome(world, Err("only a look".to_owned()));
         (source.place, source.at)
     };

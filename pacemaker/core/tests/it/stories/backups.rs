@@ -10,13 +10,15 @@ use pacemaker_core::command::{
     AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups, RecordBackup,
     RecordCleanup, Rejection, RejectionCode,
 };
-use pacemaker_core::data::BackupTask;
-use pacemaker_core::services::CleanupKind;
-
-use crate::world::World;
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::users::Author;
+use pacemaker_core::services::cleanup::CleanupKind;
+use pacemaker_views::data::backups::replaced::{discarded_data, expired_backups};
+
+use crate::world::World;
 
 use super::files::{deploy, deploy_spec, with_files};
 
@@ -39,7 +41,7 @@ pub(super) fn order_task(world: &mut World, task: BackupTask, by: Option<&str>) 
     let command =
         Command::OrderBackup(OrderBackup { application: ApplicationId(1), service: service(), task, belongs_to: None });
     apply_as(world, command, by).unwrap();
-    world.state.pending_orders()[0].order.order
+    backups::pending_orders(&world.state)[0].order.order
 }
 
 pub(super) fn apply_as(world: &mut World, command: Command, by: Option<&str>) -> Result<Outcome, Rejection> {
@@ -82,9 +84,7 @@ pub(super) fn restore(world: &mut World, number: Option<u64>) -> u64 {
 
 /// The numbers of all backups, as people see them.
 pub(super) fn numbers(world: &World) -> Vec<u64> {
-    world
-        .state
-        .backups_of(ApplicationId(1), &service())
+    copies::backups_of(&world.state, ApplicationId(1), &service())
         .iter()
         .flat_map(|backups| &backups.kept)
         .map(|backup| backup.number)
@@ -118,15 +118,15 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
 
     assert!(first < second, "no number is used again");
     assert_eq!(numbers(&world), [1, 2, 3]);
-    assert_eq!(world.state.expired_backups(world.now), []);
+    assert_eq!(expired_backups(&world.state, world.now), []);
 
     let later = world.now.after(WEEK);
-    let expired = world.state.expired_backups(later);
+    let expired = expired_backups(&world.state, later);
     assert_eq!(expired.len(), 2);
     world.apply(&Command::DeleteBackup(expired[0].clone())).unwrap();
 
     assert_eq!(numbers(&world), [1, 3]);
-    let discarded = world.state.discarded_data();
+    let discarded = discarded_data(&world.state);
     assert_eq!(discarded.len(), 1);
     assert_eq!(discarded[0].order.order, first);
 
@@ -136,7 +136,7 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
         task: CleanupKind::Discard(first),
     });
     world.apply(&cleanup).unwrap();
-    assert_eq!(world.state.discarded_data(), []);
+    assert_eq!(discarded_data(&world.state), []);
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn replaced_data_can_be_restored_once_and_is_live_afterwards() {
     let mut world = world(173);
     back_up(&mut world, None);
     restore(&mut world, None);
-    let backups = world.state.backups_of(ApplicationId(1), &service());
+    let backups = copies::backups_of(&world.state, ApplicationId(1), &service());
     assert_eq!(backups.unwrap().kept[1].number, 2);
 
     let order = order_task(&mut world, BackupTask::Restore(Some(2)), Some("laura"));
@@ -166,7 +166,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 
     order_task(&mut world, BackupTask::Restore(None), None);
 
-    let wanted = world.state.pending_orders().remove(0).order;
+    let wanted = backups::pending_orders(&world.state).remove(0).order;
     assert_eq!(wanted.source().unwrap().number, 1);
 }
 
@@ -184,7 +184,7 @@ fn restore_keeps_no_replaced_data_under_an_older_protocol_version() {
     assert_eq!(number, 2, "as that release counts them");
     record_outcome(&mut world, number, Ok(None));
     assert_eq!(numbers(&world), [1]);
-    assert_eq!(world.state.discarded_data(), []);
+    assert_eq!(discarded_data(&world.state), []);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
     world.apply(&restore("uploads")).unwrap();
 
     assert_eq!(refused.code, RejectionCode::Invalid);
-    let wanted = world.state.pending_orders().remove(0);
+    let wanted = backups::pending_orders(&world.state).remove(0);
     assert_eq!(wanted.application, ApplicationId(2));
     assert_eq!(wanted.order.source().unwrap().number, 1);
 }

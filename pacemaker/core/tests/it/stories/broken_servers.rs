@@ -3,8 +3,10 @@
 use common::assignment::PackageReference;
 use common::manifest::service::POSTGRES;
 use pacemaker_core::command::{AbortJob, Command, EmptyServer, RecordBackup, RecordDropped};
-use pacemaker_core::data::{BackupTask, DueOrder};
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::data::jobs::{DueOrder, job_of_order};
 use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_views::data::problems_of_data;
 
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, shop};
 use crate::world::{Behaviour, World};
@@ -20,11 +22,11 @@ fn begin_emptying_server() -> (World, [DueOrder; 2]) {
     record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
 
     order_task(&mut world, BackupTask::Restore(None));
-    let order = world.state.pending_orders()[0].order.order;
+    let order = backups::pending_orders(&world.state)[0].order.order;
     let command = Command::EmptyServer(EmptyServer { application: SHOP, service: name(), order });
     world.apply(&command).unwrap();
     assert!(world.apply(&command).is_err(), "the empty files would be set aside");
-    let orders = world.state.pending_orders().try_into().unwrap();
+    let orders = backups::pending_orders(&world.state).try_into().unwrap();
     (world, orders)
 }
 
@@ -40,7 +42,7 @@ fn success(due: &DueOrder) -> Command {
 fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
     for rotation in 0..2 {
         let (mut world, [restore, swap]) = begin_emptying_server();
-        let job = world.state.job_of_order(SHOP, &name(), Some(restore.order.order)).unwrap();
+        let job = job_of_order(&world.state, SHOP, &name(), Some(restore.order.order)).unwrap();
         let mut commands = [Command::AbortJob(AbortJob { job }), success(&swap)];
         commands.rotate_left(rotation);
 
@@ -48,10 +50,10 @@ fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
             world.apply(command).unwrap();
         }
 
-        let [swap_back] = world.state.pending_orders().try_into().unwrap();
+        let [swap_back] = backups::pending_orders(&world.state).try_into().unwrap();
         assert_eq!(swap_back.order.source().unwrap().place, replaced_by(&swap));
         world.apply(&success(&swap_back)).unwrap();
-        assert_eq!(world.state.pending_orders(), []);
+        assert_eq!(backups::pending_orders(&world.state), []);
     }
 }
 
@@ -65,6 +67,6 @@ fn restored_database_is_not_reported_as_missing_by_an_earlier_check() {
     world.apply(&success(&restore)).unwrap();
 
     assert!(world.apply(&Command::RecordDropped(earlier_check)).is_err());
-    assert_eq!(world.state.pending_orders(), []);
-    assert_eq!(world.state.problems_of_data(), [""; 0]);
+    assert_eq!(backups::pending_orders(&world.state), []);
+    assert_eq!(problems_of_data(&world.state), [""; 0]);
 }

@@ -12,13 +12,19 @@ use pacemaker_core::command::{
     AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups, RecordBackup,
     RecordClusterBackup, RecordRecentBackup, RecordRemovedObjects, RejectionCode,
 };
-use pacemaker_core::data::BackupTask;
-
-use super::files::{deploy, record_outcome};
-use crate::world::{Behaviour, World};
+use pacemaker_core::data::backups::buckets::known_objects;
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 use pacemaker_core::records::cluster::{ClusterBackup, LockedKey};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::data::backups::buckets;
+use pacemaker_views::data::backups::cluster::{self, cluster_backups_view, is_cluster_backup_due};
+use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::notifications::alerts;
+
+use super::files::{deploy, record_outcome};
+use crate::world::{Behaviour, World};
 
 const APPLICATION: ApplicationId = ApplicationId(1);
 
@@ -65,7 +71,7 @@ fn back_up(world: &mut World, key: &str) {
 }
 
 fn abandoned_keys(world: &World) -> Vec<String> {
-    world.state.abandoned_objects().into_values().flatten().collect()
+    buckets::abandoned_objects(&world.state).into_values().flatten().collect()
 }
 
 /// An application with a directory, whose backups go to the first bucket.
@@ -94,14 +100,14 @@ fn object_is_deleted_once_no_backup_or_restore_uses_it() {
     let removed = RecordRemovedObjects { bucket: 1, keys: BTreeSet::from(["first".to_owned()]) };
     world.apply(&Command::RecordRemovedObjects(removed)).unwrap();
     assert_eq!(abandoned_keys(&world), [""; 0]);
-    assert_eq!(world.state.known_objects(), BTreeSet::from(["second".to_owned()]));
+    assert_eq!(known_objects(&world.state), BTreeSet::from(["second".to_owned()]));
 }
 
 #[test]
 fn duplicate_backup_made_by_a_second_leader_is_deleted() {
     let mut world = world();
     world.apply(&order_task(BackupTask::Make)).unwrap();
-    let order = world.state.pending_orders()[0].order.order;
+    let order = backups::pending_orders(&world.state)[0].order.order;
     let mut record_backup = |key: &str| {
         world.apply(&Command::RecordBackup(RecordBackup {
             reading: None,
@@ -137,7 +143,7 @@ fn backup_newer_than_the_restored_cluster_state_is_not_deleted() {
     back_up(&mut world, "next");
 
     assert_eq!(abandoned_keys(&world), ["first"]);
-    assert!(!world.state.known_objects().contains("lost"));
+    assert!(!known_objects(&world.state).contains("lost"));
 }
 
 #[test]
@@ -158,7 +164,7 @@ fn unknown_backup_is_adopted_in_chronological_order_and_replaces_none() {
     world.apply(&adopt).unwrap();
     record_outcome(&mut world, Ok(Some((content, location))));
 
-    let backups = world.state.backups_of(APPLICATION, &service()).unwrap();
+    let backups = copies::backups_of(&world.state, APPLICATION, &service()).unwrap();
     let numbers: Vec<u64> = backups.kept.iter().map(|backup| backup.number).collect();
     assert_eq!(numbers, [1, 3, 2]);
     assert_eq!(abandoned_keys(&world), [""; 0]);
@@ -207,7 +213,7 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     world.apply(&keep_only(2)).unwrap();
     world.apply(&order_task(BackupTask::Make)).unwrap();
     record_outcome(&mut world, Err("the disk is full\nand more".to_owned()));
-    let problems = |world: &World| world.state.problems_of_backups(world.now);
+    let problems = |world: &World| problems_of_backups(&world.state, world.now);
 
     let help = "To make one now, run `pm service backup hello uploads`.";
     let failed = "hello: The last backup of `uploads` failed 0ms ago: the disk is full.";
@@ -253,34 +259,34 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     };
 
     for day in 1..=7 {
-        assert!(world.state.is_cluster_backup_due(world.now));
+        assert!(is_cluster_backup_due(&world.state, world.now));
         record(&mut world, Ok(format!("day-{day}")));
-        assert!(!world.state.is_cluster_backup_due(world.now));
+        assert!(!is_cluster_backup_due(&world.state, world.now));
         world.now = world.now.after(DAY);
     }
     record(&mut world, Err("the bucket is full".to_owned()));
 
     assert_eq!(abandoned_keys(&world), [""; 0]);
-    assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
-    assert!(!world.state.is_cluster_backup_due(world.now));
-    assert!(world.state.is_cluster_backup_due(world.now.after(Span::seconds(3600))));
+    assert!(problems_of_backups(&world.state, world.now)[0].contains("is full"));
+    assert!(!is_cluster_backup_due(&world.state, world.now));
+    assert!(is_cluster_backup_due(&world.state, world.now.after(Span::seconds(3600))));
 
     record(&mut world, Ok("day-8".to_owned()));
     assert_eq!(abandoned_keys(&world), ["day-1"]);
-    assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+    assert_eq!(problems_of_backups(&world.state, world.now), [""; 0]);
 
     for hour in 1..=9 {
         record(&mut world, Ok(format!("faulty-{hour}")));
     }
     assert_eq!(world.state.cluster_backups().kept[0].object, "day-3");
-    assert!(format!("{:?}", world.state.alerts(world.now)).contains("a dump is damaged"));
+    assert!(format!("{:?}", alerts::alerts(&world.state, world.now)).contains("a dump is damaged"));
 
     for hour in 1..=9 {
         record(&mut world, Ok(format!("partial-{hour}")));
     }
     assert_eq!(world.state.cluster_backups().kept[0].object, "day-8");
-    assert!(world.state.problems_of_backups(world.now)[0].contains("lacks 1"));
-    let copies = world.state.cluster_backups_view().copies;
+    assert!(problems_of_backups(&world.state, world.now)[0].contains("lacks 1"));
+    let copies = cluster_backups_view(&world.state).copies;
     assert_eq!(copies[1].at, Some(world.state.cluster_backups().kept[0].at));
 
     for minute in 1..=9 {
@@ -308,10 +314,10 @@ fn backups_after_changes_only_replace_each_other() {
     for object in ["1", "2", "3", "4", "5", "6", "7", "8"] {
         world.deploy(&super::hello(1), Behaviour::Good, true).unwrap();
         super::lost_data::lead_for(&mut world, 10_000);
-        let change = world.state.unsaved_change(world.now).unwrap();
+        let change = cluster::unsaved_change(&world.state, world.now).unwrap();
         let result = written(&world, object);
         world.apply(&Command::RecordRecentBackup(RecordRecentBackup { change, result })).unwrap();
-        assert_eq!(world.state.unsaved_change(world.now), None);
+        assert_eq!(cluster::unsaved_change(&world.state, world.now), None);
     }
 
     assert_eq!(abandoned_keys(&world), ["1", "2", "3", "4", "5", "6"]);

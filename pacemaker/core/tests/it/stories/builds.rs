@@ -5,6 +5,9 @@ use common::id::{JobId, NodeId, PluginName};
 use common::manifest::runtime;
 use common::node::{BuildCapacity, NodeDescription, Role};
 use pacemaker_core::command::{Command, DrainNode, RegisterNode, UndrainNode};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::nodes::offers;
 
 use crate::generators::{instance_type, node, version_spec, with_prepare};
 use crate::world::{Behaviour, World};
@@ -26,7 +29,7 @@ fn spec_with_build(name: &str) -> VersionSpec {
 /// The node that is to build a job, and whether it has to clear its cache.
 fn builder(world: &World, job: JobId) -> Option<(u64, bool)> {
     world.hearts.keys().find_map(|node| {
-        let builds = world.state.assignment(*node, 1)?.builds;
+        let builds = assignment::assignment(&world.state, *node, 1)?.builds;
         builds.iter().find(|build| build.job == job).map(|build| (node.0, build.is_clean))
     })
 }
@@ -61,7 +64,7 @@ fn reserved_node_builds_everything_and_runs_nothing() {
     let builders = ["shop", "blog"].map(|name| deploy(&mut world, &spec_with_build(name)).0);
 
     assert_eq!(builders, [2, 2]);
-    assert!(world.state.assignment(NodeId(2), 1).unwrap().instances.is_empty());
+    assert!(assignment::assignment(&world.state, NodeId(2), 1).unwrap().instances.is_empty());
 }
 
 #[test]
@@ -86,7 +89,7 @@ fn explanation_names_the_job_that_a_build_is_waiting_for() {
 
     world.eventually("both are assigned", 10_000, |world| builder(world, second).is_some());
 
-    let reason = world.state.explain_job(second, &world.reports).unwrap().lines.join("\n");
+    let reason = explain_job(&world.state, second, &world.reports).unwrap().lines.join("\n");
     assert!(
         reason.contains("waiting for another build on node 1") && reason.ends_with(&format!("job {first}")),
         "{reason}"
@@ -107,7 +110,7 @@ fn missing_version_is_fetched_by_a_node_with_npm_and_runs_on_one_without() {
         let mut spec = version_spec("shop", vec![instance_type("web", 2)]);
         spec.instance_types[0].runtime.plugin = plugin.clone();
         version.clone_into(&mut spec.instance_types[0].runtime.version);
-        world.state.fetch_missing_languages(&mut spec);
+        offers::fetch_missing_languages(&world.state, &mut spec);
         spec
     };
 
@@ -119,5 +122,5 @@ fn missing_version_is_fetched_by_a_node_with_npm_and_runs_on_one_without() {
 
     assert_eq!(spec.prepare.as_ref().unwrap().scripts[0].commands, ["fetch_language node 22"]);
     assert_eq!(deploy(&mut world, &spec).0, 2);
-    assert_eq!(world.state.assignment(NodeId(1), 1).unwrap().instances.len(), 1);
+    assert_eq!(assignment::assignment(&world.state, NodeId(1), 1).unwrap().instances.len(), 1);
 }

@@ -5,12 +5,15 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
     AddDomain, Command, KeepCertificate, RecordCertificateFailure, RemoveDomain, SetAuthority,
 };
+use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
+use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::certificates::due::{due_certificate, due_certificates};
+use pacemaker_views::certificates::view::certificates_view;
+use pacemaker_views::notifications::alerts;
 
 use super::{MAIN, hello};
 use crate::generators::{instance_type, version_spec};
 use crate::world::World;
-use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
-use pacemaker_core::records::settings::Sealed;
 
 const DAY: Span = Span::seconds(24 * 3600);
 const API: &str = "paasmaker.cluster.test";
@@ -51,11 +54,11 @@ fn sign(world: &mut World, name: &str, at: Timestamp, lifetime: Span) {
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
-    world.state.due_certificates(now).into_iter().map(|certificate| certificate.name).collect()
+    due_certificates(&world.state, now).into_iter().map(|certificate| certificate.name).collect()
 }
 
 fn names_without_certificate(world: &World, now: Timestamp) -> Vec<String> {
-    world.state.certificates_view(now).missing.into_iter().map(|certificate| certificate.name).collect()
+    certificates_view(&world.state, now).missing.into_iter().map(|certificate| certificate.name).collect()
 }
 
 #[test]
@@ -134,7 +137,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
     }
     assert_eq!(due(&world, now), [""; 0]);
 
-    let view = world.state.certificates_view(now);
+    let view = certificates_view(&world.state, now);
     assert_eq!(view.missing.len(), 5, "{:?}", view.missing);
     let week = now.after(Span(7 * DAY.0));
     assert!(view.missing.iter().all(|certificate| certificate.again == Some(week)));
@@ -166,7 +169,7 @@ fn hostname_that_no_ca_will_sign_is_listed_with_the_reason() {
     let now = world.now;
     set(&mut world, Some(public()), now);
 
-    let view = world.state.certificates_view(now);
+    let view = certificates_view(&world.state, now);
 
     assert_eq!(due(&world, now), [API, MAIN]);
     let [only] = &view.missing[..] else {
@@ -223,7 +226,7 @@ fn unreachable_hostname_stays_due_while_requests_to_the_ca_are_paused() {
         }))
         .unwrap();
 
-    let paused = |at| world.state.due_certificate(API, at).unwrap().paused_until;
+    let paused = |at| due_certificate(&world.state, API, at).unwrap().paused_until;
 
     assert_eq!(paused(now), Some(again));
     assert_eq!(paused(again), None);
@@ -260,7 +263,7 @@ fn rate_limit_is_announced_once_it_lasts_an_hour() {
             limited_at: Some(now),
         });
         world.apply(&failure).unwrap();
-        world.state.alerts(now).into_iter().any(|alert| alert.notification.cause == "refused-certificates")
+        alerts::alerts(&world.state, now).into_iter().any(|alert| alert.notification.cause == "refused-certificates")
     });
 
     assert_eq!(announced, [false, false, true]);

@@ -9,9 +9,12 @@ use common::time::Span;
 use pacemaker_core::command::{
     AbortJob, BackUpSet, Command, DrainNode, MoveFiles, RecordBackup, RecordLoaded, RemoveNode, RestoreSet, StartRun,
 };
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::lookups::copies;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
+use pacemaker_views::data::obstacles;
+use pacemaker_views::routes::table;
 
 use super::MAIN;
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, runs_on, shop};
@@ -39,12 +42,12 @@ fn back_up_set(world: &mut World, command: BackUpSet) {
 
 /// Records that the pending order at this position has copied its data.
 pub(super) fn record_loaded(world: &mut World, position: usize) {
-    let due = world.state.pending_orders().remove(position);
+    let due = backups::pending_orders(&world.state).remove(position);
     world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
 }
 
 fn running_job(world: &World) -> JobId {
-    world.state.data_jobs().next().unwrap()
+    obstacles::data_jobs(&world.state).next().unwrap()
 }
 
 fn restore_set(world: &mut World) {
@@ -61,14 +64,14 @@ fn restore_set_replaces_nothing_until_fully_loaded_and_needs_no_free_node() {
     record_loaded(&mut world, 0);
     lead_for(&mut world, 2_000);
     assert_eq!(runs_on(&world, SHOP), [node]);
-    assert!(world.state.progress_of(job).unwrap().contains("of the set"));
+    assert!(obstacles::progress_of(&world.state, job).unwrap().contains("of the set"));
 
     record_loaded(&mut world, 1);
     assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());
     record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
-    assert!(world.state.routes().lookup(MAIN).unwrap().hold);
+    assert!(table::routes(&world.state).lookup(MAIN).unwrap().hold);
     record_outcome(&mut world, Ok(None));
 
     assert_eq!(world.finish(job).state, JobState::Succeeded);
@@ -82,13 +85,13 @@ fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
     restore_set(&mut world);
     record_loaded(&mut world, 1);
     let job = running_job(&world);
-    let other_restore = world.state.pending_orders().remove(1);
+    let other_restore = backups::pending_orders(&world.state).remove(1);
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
     assert_eq!(world.job(job).state, JobState::Aborted);
-    assert_eq!(world.state.data_jobs().count(), 0);
-    let discarded = &world.state.backups_of(SHOP, &other_restore.service).unwrap().discarded;
+    assert_eq!(obstacles::data_jobs(&world.state).count(), 0);
+    let discarded = &copies::backups_of(&world.state, SHOP, &other_restore.service).unwrap().discarded;
     assert!(discarded.contains(&other_restore.order.loaded_number()));
 }
 
@@ -104,7 +107,7 @@ fn aborted_move_leaves_the_application_on_its_original_node() {
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
 
-    let again = RecordLoaded { is_undone: true, ..RecordLoaded::of(&world.state.pending_orders()[0]) };
+    let again = RecordLoaded { is_undone: true, ..RecordLoaded::of(&backups::pending_orders(&world.state)[0]) };
     world.apply(&Command::RecordLoaded(again)).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during another attempt");
@@ -124,7 +127,7 @@ fn restore_on_a_dead_machine_suggests_a_fix_that_works() {
     let job = running_job(&world);
     silence(&mut world, node);
     lead_for(&mut world, 10_000);
-    let advice = world.state.progress_of(job).unwrap();
+    let advice = obstacles::progress_of(&world.state, job).unwrap();
     assert!(advice.contains(&format!("`pm node remove {node}`")), "{advice}");
 
     world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: true })).unwrap();
@@ -145,7 +148,7 @@ fn cluster_backups_do_not_evict_other_backups() {
         back_up_set(&mut world, BackUpSet { application: SHOP, is_for_cluster: true });
     }
 
-    let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
+    let backups = &copies::backups_of(&world.state, SHOP, &name()).unwrap().kept;
     assert_eq!(backups.iter().map(|backup| backup.number).collect::<Vec<_>>(), [1, 9, 10]);
 }
 
@@ -187,10 +190,10 @@ fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
         world
             .apply(&Command::RecordBackup(RecordBackup {
                 reading,
-                ..RecordBackup::of(&world.state.pending_orders()[0], stored)
+                ..RecordBackup::of(&backups::pending_orders(&world.state)[0], stored)
             }))
             .unwrap();
     }
 
-    assert_eq!(world.state.backups_of(SHOP, &name()).unwrap().kept[0].number, 2);
+    assert_eq!(copies::backups_of(&world.state, SHOP, &name()).unwrap().kept[0].number, 2);
 }

@@ -8,10 +8,12 @@ use common::node::Role;
 use pacemaker_core::command::{
     AbortJob, Command, CreateWorkspace, DeleteApplication, DeleteWorkspace, RegisterNode, RejectionCode,
 };
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::routes::table;
 
 use crate::generators::{exclusive_type, instance_type, node, version_spec, with_hostname};
 use crate::world::{Behaviour, World};
-use pacemaker_core::records::applications::VersionTarget;
 
 use super::nodes::{reconnect, silence};
 use super::{hello, job_of};
@@ -33,7 +35,7 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     world.deploy_ok(&shop());
     let target = world.deploy_ok(&shop());
     let other_routes = |world: &World| {
-        let mut routes = world.state.routes().routes;
+        let mut routes = table::routes(&world.state).routes;
         routes.retain(|_, route| route.application == other.application);
         routes
     };
@@ -46,13 +48,13 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     assert_eq!(refusal.code, RejectionCode::VersionState);
 
     world.run_leader();
-    let reason = world.state.explain_job(job, &world.reports).unwrap();
+    let reason = explain_job(&world.state, job, &world.reports).unwrap();
     assert!(reason.lines.iter().any(|line| line.contains("instance")), "{reason:?}");
     let ended = world.finish(job);
     assert_eq!((ended.kind, ended.state), (JobKind::Delete, JobState::Succeeded));
     assert!(!world.state.applications().contains_key(&target.application));
     assert_eq!(other_routes(&world), before);
-    assert_eq!(world.state.routes().routes.len(), before.len());
+    assert_eq!(table::routes(&world.state).routes.len(), before.len());
     assert_eq!(world.state.instances().len(), 1);
     assert_eq!(world.hearts.values().map(|heart| heart.processes.len()).sum::<usize>(), 1);
 

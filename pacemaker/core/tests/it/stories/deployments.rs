@@ -9,10 +9,13 @@ use common::origin::Origin;
 use pacemaker_core::command::{
     AbortJob, Command, CreateWorkspace, Deploy, PromoteVersion, RejectionCode, Rollback, Scale,
 };
+use pacemaker_core::lookups::jobs;
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::applications::view::application_view;
+use pacemaker_views::routes::table;
 
 use crate::generators::{standalone_type, version_spec, with_prepare};
 use crate::world::{Behaviour, SETTINGS, World};
-use pacemaker_core::records::applications::VersionTarget;
 
 use super::{MAIN, current, hello, job_of, state_of, versions_in};
 
@@ -23,15 +26,15 @@ fn first_deployment_becomes_current_and_is_routed() {
     let target = world.deploy_ok(&hello(2));
 
     let application =
-        world.state.application_view(target.application, common::public_url::RouterPorts::plain(4253)).unwrap();
+        application_view(&world.state, target.application, common::public_url::RouterPorts::plain(4253)).unwrap();
     assert_eq!(application.current, Some(target.version));
     assert_eq!(application.urls, ["http://web.hello.default.cluster.test:4253/"]);
 
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let route = table.lookup(MAIN).unwrap();
     assert_eq!(route.backends.len(), 2);
     assert!(table.lookup("1.web.hello.default.cluster.test").is_some());
-    let job = world.state.jobs(None, None, 1).remove(0);
+    let job = jobs::jobs(&world.state, None, None, 1).remove(0);
     assert!(job.steps.iter().all(|step| step.state == JobState::Succeeded));
 }
 
@@ -96,7 +99,7 @@ fn failed_start_leaves_the_current_release_serving_and_no_leftovers() {
             world.state.applications()[&target.application].versions[&target.version].instances.is_empty()
         });
         assert_eq!(state_of(&world, target), VersionState::Prepared);
-        assert_eq!(versions_in(world.state.routes().lookup(MAIN).unwrap()), [first.version.0]);
+        assert_eq!(versions_in(table::routes(&world.state).lookup(MAIN).unwrap()), [first.version.0]);
         let mut processes = world.hearts.values().flat_map(|heart| heart.processes.values());
         assert!(processes.all(|process| process.assigned.subject.version == first.version));
     }
@@ -113,7 +116,7 @@ fn deployment_without_promotion_runs_beside_the_current_version() {
     assert_eq!(job.state, JobState::Succeeded);
     assert_eq!(state_of(&world, second), VersionState::Running);
     assert_eq!(current(&world, first.application), Some(first.version));
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     assert_eq!(versions_in(table.lookup("2.web.hello.default.cluster.test").unwrap()), [2]);
     assert_eq!(versions_in(table.lookup(MAIN).unwrap()), [1]);
 }
@@ -173,7 +176,7 @@ fn standalone_instances_run_and_are_never_routed() {
     let target = world.deploy_ok(&spec);
 
     assert_eq!(state_of(&world, target), VersionState::Running);
-    assert!(world.state.routes().routes.is_empty());
+    assert!(table::routes(&world.state).routes.is_empty());
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn repeated_request_with_the_same_key_has_one_effect() {
 
     assert_eq!(first, second);
     assert_eq!(refusal.code, RejectionCode::Invalid);
-    assert_eq!(world.state.jobs(None, None, 10).len(), 1);
+    assert_eq!(jobs::jobs(&world.state, None, None, 10).len(), 1);
 }
 
 #[test]

@@ -6,12 +6,16 @@ use pacemaker_core::command::{
     AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, RecordCertificateFailure, RejectionCode,
     RemoveDomain, Rollback, SetAuthority, SetHostname,
 };
+use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
+use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::certificates::due::{due_certificates, obsolete_certificates};
+use pacemaker_views::certificates::view::{domains_view, problems_of_certificates};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::routes::table;
 
 use super::{MAIN, hello, job_of};
 use crate::generators::{instance_type, version_spec, with_hostname};
 use crate::world::World;
-use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
-use pacemaker_core::records::settings::Sealed;
 
 const API: &str = "paasmaker.cluster.test";
 
@@ -49,7 +53,7 @@ fn authority() -> Authority {
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
-    world.state.due_certificates(now).into_iter().map(|due| due.name).collect()
+    due_certificates(&world.state, now).into_iter().map(|due| due.name).collect()
 }
 
 #[test]
@@ -57,13 +61,13 @@ fn domain_is_routed_immediately_and_survives_a_rollback() {
     let mut world = World::new(1, 2);
     let first = world.deploy_ok(&hello(1)).application;
     world.apply(&add(first, "shop.example.com")).unwrap();
-    assert!(world.state.routes().lookup("shop.example.com").is_some());
+    assert!(table::routes(&world.state).lookup("shop.example.com").is_some());
 
     world.deploy_ok(&hello(2));
     let rollback = Command::Rollback(Rollback { application: first });
     let job = job_of(&world.apply(&rollback).unwrap());
     world.finish(job);
-    let routes = world.state.routes();
+    let routes = table::routes(&world.state);
     let route = routes.lookup("shop.example.com").unwrap();
     assert_eq!(route.application, first);
     assert!(!route.backends.is_empty());
@@ -74,7 +78,7 @@ fn domain_is_routed_immediately_and_survives_a_rollback() {
     assert_eq!(refusal.code, RejectionCode::HostnameTaken);
 
     world.apply(&remove(first, "shop.example.com")).unwrap();
-    assert!(world.state.routes().lookup("shop.example.com").is_none());
+    assert!(table::routes(&world.state).lookup("shop.example.com").is_none());
     world.apply(&add(second, "shop.example.com")).unwrap();
 }
 
@@ -86,7 +90,7 @@ fn manifest_domains_can_be_removed_only_in_the_manifest() {
 
     world.apply(&add(target.application, "shop.example.com")).unwrap();
     world.apply(&remove(target.application, "shop.example.com")).unwrap();
-    assert!(world.state.routes().lookup("shop.example.com").is_some());
+    assert!(table::routes(&world.state).lookup("shop.example.com").is_some());
     let refusal = world.apply(&remove(target.application, "shop.example.com")).unwrap_err();
     assert!(refusal.message.contains("manifest"), "{refusal}");
 
@@ -136,20 +140,20 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     let ctx = ApplyContext { now, index: Generation(other_state.applied().0 + 1) };
     let set = SetAuthority { authority: acme, at: now };
     other_state.apply(&Command::SetAuthority(set), &ctx).unwrap();
-    let other_due: Vec<String> = other_state.due_certificates(now).into_iter().map(|due| due.name).collect();
+    let other_due: Vec<String> = due_certificates(&other_state, now).into_iter().map(|due| due.name).collect();
     assert_eq!(other_due, [API, "shop.example.com"], "another is to sign");
 
     let day = |number: u64| now.after(Span::seconds(number * 24 * 3600));
-    assert_eq!(world.state.obsolete_certificates(day(61)), []);
+    assert_eq!(obsolete_certificates(&world.state, day(61)), []);
     let mut after_removal = world.state.clone();
     after_removal.apply(&remove(application, "shop.example.com"), &ctx).unwrap();
-    assert_eq!(after_removal.obsolete_certificates(now), []);
-    let obsolete = after_removal.obsolete_certificates(day(61));
+    assert_eq!(obsolete_certificates(&after_removal, now), []);
+    let obsolete = obsolete_certificates(&after_removal, day(61));
     assert_eq!(obsolete, [("shop.example.com".to_owned(), day(90))]);
     assert_eq!(due(&world, day(61)), [API, "shop.example.com"]);
 
-    assert_eq!(world.state.problems_of_certificates(day(61)), [""; 0]);
-    let problems = world.state.problems_of_certificates(day(77));
+    assert_eq!(problems_of_certificates(&world.state, day(61)), [""; 0]);
+    let problems = problems_of_certificates(&world.state, day(77));
     assert!(problems.len() == 2 && problems[0].contains("shop.example.com"), "{problems:?}");
     assert_eq!(due(&world, day(88)), [API, "shop.example.com", MAIN]);
 }
@@ -165,7 +169,7 @@ fn domain_still_routes_when_a_release_renames_its_type() {
     let renamed = version_spec("hello", vec![instance_type("app", 1)]);
     world.deploy_ok(&renamed);
 
-    let routes = world.state.routes();
+    let routes = table::routes(&world.state);
     let route = routes.lookup("shop.example.com").unwrap();
     assert_eq!(route.instance_type.as_str(), "app");
 }
@@ -188,7 +192,7 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
 
     world.deploy_ok(&version_spec("hello", types(["front", "back"])));
 
-    let domains = world.state.domains_view(application).unwrap();
+    let domains = domains_view(&world.state, application).unwrap();
     let shop = domains.iter().find(|domain| domain.name == "shop.example.com").unwrap();
     assert!(shop.is_unanswered, "{shop:?}");
     let reason = shop.failure.as_deref().unwrap();
@@ -261,7 +265,7 @@ fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire
         [("c.test", "leaked"), ("a.test b.test", "new"), ("*.shop.test", "wildcard"), ("one.shop.test", "one")];
     assert_eq!(used, expected.map(|(names, chain)| (names.to_owned(), chain)));
 
-    let obsolete = world.state.obsolete_certificates(day(90));
+    let obsolete = obsolete_certificates(&world.state, day(90));
     let ended = [("one.shop.test".to_owned(), day(90))];
     assert_eq!(obsolete, ended, "what covers its name takes its place");
 }
@@ -281,7 +285,7 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
 
     world.apply(&rename("new.test")).unwrap();
 
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let moved = MAIN.replace("cluster.test", "new.test");
     assert_eq!(table.lookup(MAIN), table.lookup(&moved));
     assert_eq!(table.lookup(MAIN).unwrap().application, hello);
@@ -292,7 +296,8 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
     }
 
     let newest_hostname = |world: &World| {
-        let assignments = world.state.nodes().into_iter().filter_map(|node| world.state.assignment(node.id, 1));
+        let assignments =
+            world.state.nodes().into_iter().filter_map(|node| assignment::assignment(&world.state, node.id, 1));
         let instances = assignments.flat_map(|assignment| assignment.instances);
         instances
             .filter(|instance| instance.subject.application_id == hello)
@@ -305,5 +310,5 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
 
     let hostname = name("cluster.test");
     world.apply(&Command::ForgetHostname(ForgetHostname { hostname })).unwrap();
-    assert!(world.state.routes().lookup(MAIN).is_none());
+    assert!(table::routes(&world.state).lookup(MAIN).is_none());
 }

@@ -7,7 +7,7 @@ use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{Command, DrainNode};
-use pacemaker_core::plan;
+use pacemaker_views::plan::plan;
 use proptest::prelude::*;
 use testing::rounds;
 

@@ -11,9 +11,18 @@ use pacemaker_core::command::{
     Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue, RegisterNode, Rejection,
     RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver, UndrainNode,
 };
-use pacemaker_core::data::{BackupTask, FileStandbyStep};
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::data::standbys::files::takeover::due_rescue;
+use pacemaker_core::data::standbys::files::{FileStandbyStep, active_standby};
+use pacemaker_core::lookups::file_nodes;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::replication::FileStandby;
+use pacemaker_views::data::moves::{self, draining};
+use pacemaker_views::data::problems_of_data;
+use pacemaker_views::data::standbys::files::explain::problems_of_file_standbys;
+use pacemaker_views::data::standbys::files::takeover;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::notifications::alerts;
 
 use super::files::{deploy_spec, with_files};
 use super::nodes::{reconnect, silence};
@@ -74,7 +83,7 @@ fn take_over(world: &mut World) -> Result<(), Rejection> {
 }
 
 fn end_step(world: &mut World, outcome: Result<(), &str>) {
-    let due = world.state.pending_orders().pop().unwrap();
+    let due = backups::pending_orders(&world.state).pop().unwrap();
     let result = RecordBackup::of(&due, outcome.map(|()| None).map_err(str::to_owned));
     world.apply(&Command::RecordBackup(result)).unwrap();
 }
@@ -105,21 +114,21 @@ fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
 
     lose_primary(&mut world);
     world.run_for(20_000);
-    let alerts = world.state.alerts(world.now);
+    let alerts = alerts::alerts(&world.state, world.now);
     let mut texts = alerts.iter().map(|alert| &alert.notification.text);
     assert!(texts.any(|text| text.contains("s old") && text.contains("`pm service takeover hello uploads`")));
 
     take_over(&mut world).unwrap();
-    assert!(!world.state.has_reached_all_nodes(world.state.applied(), &world.reports));
+    assert!(!takeover::has_reached_all_nodes(&world.state, world.state.applied(), &world.reports));
     world.run_for(2_000);
-    assert!(world.state.has_reached_all_nodes(world.state.applied(), &world.reports));
+    assert!(takeover::has_reached_all_nodes(&world.state, world.state.applied(), &world.reports));
     end_step(&mut world, Ok(()));
     await_running_on(&mut world, STANDBY);
     end_step(&mut world, Ok(()));
 
-    assert_eq!(world.state.due_rescue(HELLO, PRIMARY), None);
+    assert_eq!(due_rescue(&world.state, HELLO, PRIMARY), None);
     bring_back(&mut world);
-    world.eventually("its old instances are gone", 30_000, |world| world.state.due_rescue(HELLO, PRIMARY).is_some());
+    world.eventually("its old instances are gone", 30_000, |world| due_rescue(&world.state, HELLO, PRIMARY).is_some());
     assert!(move_to(&mut world, PRIMARY).is_err());
     assert!(step(&mut world, FileStandbyStep::Place(PRIMARY)).is_err());
 
@@ -154,7 +163,7 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
         Command::OrderBackup(OrderBackup { application, service, task, belongs_to: None })
     };
     world.apply(&order(BackupTask::Make)).unwrap();
-    let due = world.state.pending_orders().pop().unwrap();
+    let due = backups::pending_orders(&world.state).pop().unwrap();
     let content = world.upload("backup");
     let made = RecordBackup::of(&due, Ok(Some((content, BackupLocation::Pacemakers))));
     world.apply(&Command::RecordBackup(made)).unwrap();
@@ -173,23 +182,24 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
 
     assert!(refusal.message.contains("pm service takeover"), "{refusal}");
     await_running_on(&mut world, STANDBY);
-    assert_eq!(world.state.problems_of_data(), [""; 0]);
+    assert_eq!(problems_of_data(&world.state), [""; 0]);
 }
 
 #[test]
 fn complete_copy_stays_until_another_node_has_one() {
     let mut world = with_standby(4);
-    let deleted_directories = |world: &World| world.state.assignment(STANDBY, 1).unwrap().deleted_directories.len();
+    let deleted_directories =
+        |world: &World| assignment::assignment(&world.state, STANDBY, 1).unwrap().deleted_directories.len();
 
     world.apply(&Command::DrainNode(DrainNode { node: STANDBY })).unwrap();
     step(&mut world, FileStandbyStep::Place(NodeId(3))).unwrap();
-    assert!(world.state.is_moving_data_from(STANDBY));
+    assert!(draining::is_moving_data_from(&world.state, STANDBY));
     assert_eq!(record(&world).complete.unwrap().0.node, STANDBY);
     assert_eq!(deleted_directories(&world), 0);
     copy_to(&mut world, NodeId(3));
 
     assert_eq!(deleted_directories(&world), 1);
-    assert!(!world.state.is_moving_data_from(STANDBY));
+    assert!(!draining::is_moving_data_from(&world.state, STANDBY));
 }
 
 #[test]
@@ -197,7 +207,7 @@ fn copy_that_is_over_a_minute_old_is_a_problem_with_its_reason() {
     let mut world = with_standby(5);
     step(&mut world, FileStandbyStep::Failed("no room".to_owned())).unwrap();
 
-    let problems = |seconds| world.state.problems_of_file_standbys(world.now.after(Span::seconds(seconds)));
+    let problems = |seconds| problems_of_file_standbys(&world.state, world.now.after(Span::seconds(seconds)));
 
     assert_eq!(problems(50), [""; 0]);
     assert!(problems(70)[0].ends_with("old: no room."), "{:?}", problems(70));
@@ -217,7 +227,7 @@ fn standby_prefers_another_zone() {
     let wanted = SetStandby { application: HELLO, service: uploads(), is_wanted: true };
     world.apply(&Command::SetStandby(wanted)).unwrap();
 
-    assert_eq!(world.state.nodes_for_files(HELLO), [NodeId(3), NodeId(2)]);
+    assert_eq!(file_nodes::nodes_for_files(&world.state, HELLO), [NodeId(3), NodeId(2)]);
 }
 
 #[test]
@@ -226,14 +236,14 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
     copy_to(&mut world, NodeId(3));
     let number = record(&world).target.unwrap().number;
     world.apply(&Command::DrainNode(DrainNode { node: PRIMARY })).unwrap();
-    assert!(world.state.is_moving_data_from(PRIMARY));
+    assert!(draining::is_moving_data_from(&world.state, PRIMARY));
 
-    let node = world.state.nodes_for_files(HELLO)[0];
+    let node = file_nodes::nodes_for_files(&world.state, HELLO)[0];
     move_to(&mut world, node).unwrap();
 
-    let moves = world.state.pending_orders()[0].order.moves().unwrap();
+    let moves = backups::pending_orders(&world.state)[0].order.moves().unwrap();
     assert_eq!((moves.to, moves.standby), (NodeId(3), Some(number)));
-    assert!(world.state.active_standby(HELLO).is_none());
+    assert!(active_standby(&world.state, HELLO).is_none());
     end_step(&mut world, Ok(()));
     assert_eq!(record(&world).copies().count(), 0);
 }
@@ -243,9 +253,9 @@ fn application_runs_on_the_drained_node_again_if_its_move_fails() {
     let mut world = with_standby(8);
     world.apply(&Command::DrainNode(DrainNode { node: PRIMARY })).unwrap();
     move_to(&mut world, STANDBY).unwrap();
-    let due = world.state.pending_orders().pop().unwrap();
+    let due = backups::pending_orders(&world.state).pop().unwrap();
     world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
-    world.eventually("it stops", 30_000, |world| world.state.is_stopped(HELLO));
+    world.eventually("it stops", 30_000, |world| moves::is_stopped(&world.state, HELLO));
     end_step(&mut world, Ok(()));
 
     end_step(&mut world, Err("it does not start"));

@@ -15,10 +15,15 @@ use pacemaker_core::command::{
     AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup, PlanBackups, RecordBackup,
     RecordServices, RejectionCode, Restart,
 };
-use pacemaker_core::data::{BackupTask, MoveProgress};
-use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::data::results::{self, MoveProgress};
 use pacemaker_core::records::backups::{BackupLocation, Bucket};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::data::backups::plans::due_backups;
+use pacemaker_views::data::moves;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::instances::one_off::{ClientPurpose, one_off, one_off_client};
+use pacemaker_views::{services, why};
 
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{Behaviour, World};
@@ -70,7 +75,7 @@ fn all_versions_of_an_application_run_where_its_files_are() {
     world.run_for(5_000);
 
     assert_eq!(placements(&world), BTreeSet::from([NodeId(1)]), "they cannot move");
-    let reason = world.state.explain_application(ApplicationId(1), &world.reports).unwrap().lines.join("\n");
+    let reason = why::explain_application(&world.state, ApplicationId(1), &world.reports).unwrap().lines.join("\n");
     assert!(reason.contains("its data is on node 1") && reason.contains("pm service move hello uploads"), "{reason}");
 
     let refusal = world.deploy(&with_files(), Behaviour::Good, true).unwrap_err();
@@ -137,7 +142,7 @@ fn exclusive_application_with_files_stops_when_pacemakers_are_lost() {
 
 /// Records the outcome of the first pending order.
 pub(super) fn record_outcome(world: &mut World, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) {
-    let due = world.state.pending_orders().remove(0);
+    let due = backups::pending_orders(&world.state).remove(0);
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
@@ -161,7 +166,7 @@ fn move_to(node: NodeId) -> Command {
 fn begin_move(world: &mut World, to: NodeId) {
     world.apply(&move_to(to)).unwrap();
     super::data_jobs::record_loaded(world, 0);
-    world.eventually("nothing runs", 20_000, |world| world.state.is_stopped(ApplicationId(1)));
+    world.eventually("nothing runs", 20_000, |world| moves::is_stopped(&world.state, ApplicationId(1)));
 }
 
 fn runs_on(world: &mut World, node: NodeId) {
@@ -206,13 +211,13 @@ fn files_move_to_another_node_and_move_back_on_failure() {
     begin_move(&mut world, NodeId(2));
     record_outcome(&mut world, packed());
     world.run_for(5_000);
-    assert!(world.state.is_stopped(ApplicationId(1)), "its files are not there yet");
+    assert!(moves::is_stopped(&world.state, ApplicationId(1)), "its files are not there yet");
     record_outcome(&mut world, Ok(None));
-    assert_eq!(world.state.arrival_progress(ApplicationId(1)), MoveProgress::Starting);
+    assert_eq!(results::arrival_progress(&world.state, ApplicationId(1)), MoveProgress::Starting);
     runs_on(&mut world, NodeId(2));
-    assert_eq!(world.state.arrival_progress(ApplicationId(1)), MoveProgress::Running);
+    assert_eq!(results::arrival_progress(&world.state, ApplicationId(1)), MoveProgress::Running);
     record_outcome(&mut world, Ok(None));
-    assert_eq!(world.state.pending_orders(), []);
+    assert_eq!(backups::pending_orders(&world.state), []);
 
     begin_move(&mut world, NodeId(3));
     record_outcome(&mut world, packed());
@@ -236,7 +241,7 @@ fn application_that_fails_to_start_after_a_move_returns_to_its_old_node() {
     let version = world.state.applications()[&application].current.unwrap();
     let behaviour = world.behaviours.insert((application, version), Behaviour::FailsToStart);
 
-    let arrival = |world: &World| world.state.arrival_progress(application);
+    let arrival = |world: &World| results::arrival_progress(&world.state, application);
     world.eventually("it is known to fail", 120_000, |world| matches!(arrival(world), MoveProgress::Failed(_)));
     let MoveProgress::Failed(reason) = arrival(&world) else {
         unreachable!("it does not recover");
@@ -268,11 +273,11 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
         plan: Some(BackupPlan { hours: 1, keep: 1 }),
     });
     world.apply(&plan).unwrap();
-    assert_eq!(world.state.due_backups(world.now).len(), 1);
+    assert_eq!(due_backups(&world.state, world.now).len(), 1);
 
     begin_move(&mut world, NodeId(2));
 
-    assert_eq!(world.state.due_backups(world.now), []);
+    assert_eq!(due_backups(&world.state, world.now), []);
     let order = Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, belongs_to: None });
     let refusal = world.apply(&order).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
@@ -310,17 +315,17 @@ fn recreated_service_inherits_neither_files_nor_password() {
     world.run_for(10_000);
     world.apply(&delete).unwrap();
 
-    let assignment = world.state.assignment(NodeId(1), 1).unwrap();
+    let assignment = assignment::assignment(&world.state, NodeId(1), 1).unwrap();
     let removed = [(application, "uploads".to_owned())];
     assert_eq!(assignment.deleted_directories, removed);
 
     let job = deploy(&mut world);
     world.finish(job);
-    let assignment = world.state.assignment(NodeId(1), 1).unwrap();
+    let assignment = assignment::assignment(&world.state, NodeId(1), 1).unwrap();
     let mut directories = assignment.instances.iter().map(|instance| &instance.directories);
     assert!(directories.any(|names| *names == ["uploads@1"]));
     assert!(directories.all(|names| !names.contains(&removed[0].1)));
-    let passwords = world.state.applications()[&application].passwords();
+    let passwords = services::passwords(&world.state.applications()[&application]);
     assert_eq!(passwords.get(&service), Some(&1));
 }
 
@@ -351,13 +356,13 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     world.deploy_ok(&VersionSpec { services: Vec::new(), ..with_files() });
     let data_node = world.state.applications()[&application].data_node.unwrap();
 
-    let (node, client) = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]).unwrap();
+    let (node, client) = one_off_client(&world.state, application, ClientPurpose::Files, InstanceId(99), &[]).unwrap();
 
     assert_eq!((node, client.directories), (data_node, vec!["uploads".to_owned()]));
     assert!(client.services.contains_key("uploads"));
 
-    let elsewhere = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[data_node]);
+    let elsewhere = one_off_client(&world.state, application, ClientPurpose::Files, InstanceId(99), &[data_node]);
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
-    let command = world.state.one_off((application, None), None, InstanceId(99), &[]);
+    let command = one_off(&world.state, (application, None), None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());
 }

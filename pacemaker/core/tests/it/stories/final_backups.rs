@@ -8,9 +8,15 @@ use common::job::{JobState, StepName};
 use pacemaker_core::command::{
     AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices, RejectionCode,
 };
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
+use pacemaker_core::lookups::backups::needs_final_backup;
+use pacemaker_core::lookups::copies;
+use pacemaker_core::packages::stored::referenced_packages;
 use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_views::data::backups::has_expired_final_backups;
+use pacemaker_views::routes::table;
+use pacemaker_views::services::waits_for_services;
 
 use super::backups::{WEEK, apply_as, back_up, numbers, order_task, record_outcome, service, world};
 use super::files::{deploy_spec, with_files};
@@ -22,12 +28,12 @@ const HELLO: DeleteApplication = DeleteApplication { application: ApplicationId(
 /// Begins to delete the application, and returns the job and the order of its backup.
 fn delete(world: &mut World) -> (JobId, u64) {
     let outcome = apply_as(world, Command::DeleteApplication(HELLO), Some("laura"));
-    let order = world.state.pending_orders()[0].order.order;
+    let order = backups::pending_orders(&world.state)[0].order.order;
     (job_of(&outcome.unwrap()), order)
 }
 
 fn finish_deletion(world: &mut World, job: JobId) {
-    world.eventually("its services are removed", 60_000, |world| world.state.waits_for_services(job));
+    world.eventually("its services are removed", 60_000, |world| waits_for_services(&world.state, job));
     let credentials = ServiceCredentials::new();
     world.apply(&Command::RecordServices(RecordServices { job, credentials })).unwrap();
     assert_eq!(world.finish(job).state, JobState::Succeeded);
@@ -45,7 +51,7 @@ fn deploy_again(world: &mut World, name: &str) -> (ApplicationId, usize) {
     spec.application = ApplicationName::parse(name).unwrap();
     let job = deploy_spec(world, &spec);
     let application = world.finish(job).application;
-    let backups = world.state.backups_of(application, &service()).map_or(0, |backups| backups.kept.len());
+    let backups = copies::backups_of(&world.state, application, &service()).map_or(0, |backups| backups.kept.len());
     (application, backups)
 }
 
@@ -77,17 +83,17 @@ fn last_backup_is_kept_for_a_week_after_a_deletion_without_a_final_backup() {
     delete_without_backup(&mut world, ApplicationId(1));
 
     world.apply(&expire).unwrap();
-    assert!(world.state.referenced_packages().contains(&content));
+    assert!(referenced_packages(&world.state).contains(&content));
     world.now = world.now.after(WEEK);
-    assert!(world.state.has_expired_final_backups(world.now));
+    assert!(has_expired_final_backups(&world.state, world.now));
     world.apply(&expire).unwrap();
-    assert!(!world.state.referenced_packages().contains(&content));
+    assert!(!referenced_packages(&world.state).contains(&content));
 }
 
 #[test]
 fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
     let mut world = world(193);
-    let routes = world.state.routes().routes;
+    let routes = table::routes(&world.state).routes;
 
     let (failed, order) = delete(&mut world);
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
@@ -99,7 +105,7 @@ fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
     assert_eq!(failure.step, StepName::BackUp);
     assert!(failure.message.contains("the disk is full. To delete `hello` anyway, add `--no-backup`"));
     assert_eq!(world.job(aborted).state, JobState::Aborted);
-    assert_eq!(world.state.routes().routes, routes);
+    assert_eq!(table::routes(&world.state).routes, routes);
 }
 
 #[test]
@@ -139,5 +145,5 @@ fn service_that_the_manifest_dropped_many_versions_ago_gets_a_final_backup() {
         world.deploy_ok(&spec);
     }
 
-    assert!(world.state.needs_final_backup(ApplicationId(1), &service()));
+    assert!(needs_final_backup(&world.state, ApplicationId(1), &service()));
 }

@@ -2,6 +2,9 @@
 
 use common::instance::GONE_INSTANCES_KEPT;
 use pacemaker_core::command::{Command, DeleteApplication, Scale};
+use pacemaker_views::applications::view::application_view;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::why;
 
 use crate::world::{Behaviour, World};
 
@@ -18,10 +21,10 @@ fn failed_deployment_says_where_its_log_is() {
     world.eventually("its instance is gone", 10_000, |world| !world.state.instances().contains_key(&failed));
 
     assert_eq!(world.state.log_node(failed), Some(node));
-    let view = world.state.application_view(first.application, common::public_url::RouterPorts::plain(80)).unwrap();
+    let view = application_view(&world.state, first.application, common::public_url::RouterPorts::plain(80)).unwrap();
     let gone = view.gone.last().unwrap();
     assert_eq!((gone.id, gone.version), (failed, target.version));
-    let text = world.state.explain_application(first.application, &world.reports).unwrap().lines.join("\n");
+    let text = why::explain_application(&world.state, first.application, &world.reports).unwrap().lines.join("\n");
     let command = format!("| last words\n`pm logs hello --instance {failed}` shows the complete output");
     assert!(text.contains(&command), "{text}");
 }
@@ -62,7 +65,7 @@ fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     let (_, instance) = world.state.instances().first_key_value().unwrap();
     let id = instance.id;
     let node = instance.node;
-    let before = world.state.assignment(node, 1).unwrap();
+    let before = assignment::assignment(&world.state, node, 1).unwrap();
     assert_eq!(before.deleted_applications, []);
 
     let application = target.application;
@@ -70,7 +73,7 @@ fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     let job = super::job_of(&outcome.unwrap());
     world.finish(job);
 
-    let after = world.state.assignment(node, 1).unwrap();
+    let after = assignment::assignment(&world.state, node, 1).unwrap();
     assert_eq!(after.deleted_applications, [application]);
     assert!(after.generation > before.generation);
     assert_eq!(world.state.log_node(id), None);

@@ -9,6 +9,7 @@ use common::job::JobState;
 use pacemaker_core::command::{
     Command, DeregisterVersion, Outcome, PromoteVersion, RegisterNode, RejectionCode, Scale, StartVersion, StopVersion,
 };
+use pacemaker_views::routes::table;
 
 use crate::world::{SETTINGS, World};
 
@@ -63,7 +64,7 @@ fn scaling_adds_and_removes_instances_of_the_current_version() {
             }))
             .unwrap();
         world.eventually("the quantity is met", 20_000, |world| {
-            let table = world.state.routes();
+            let table = table::routes(&world.state);
             let count = table.lookup(MAIN).unwrap().backends.len();
             count == quantity as usize && world.state.instances().len() == quantity as usize
         });
@@ -79,7 +80,7 @@ fn lost_node_moves_its_instances_and_gets_none_back() {
     world.hearts.get_mut(&lost).unwrap().is_connected = false;
     world.routers.get_mut(&lost).unwrap().is_connected = false;
     world.eventually("both run elsewhere", 20_000, |world| {
-        let table = world.state.routes();
+        let table = table::routes(&world.state);
         let backends = &table.lookup(MAIN).unwrap().backends;
         backends.len() == 2 && backends.iter().all(|backend| world.state.instances()[&backend.instance].node != lost)
     });
@@ -96,20 +97,20 @@ fn lost_node_moves_its_instances_and_gets_none_back() {
 fn unresponsive_only_node_keeps_its_routes_and_instances() {
     let mut world = World::new(23, 1);
     world.deploy_ok(&hello(2));
-    let routes = world.state.routes().routes;
+    let routes = table::routes(&world.state).routes;
     let node = *world.hearts.first_key_value().unwrap().0;
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.eventually("the instances are lost", 10_000, |world| {
         world.state.instances().values().all(|instance| instance.seen.state == InstanceState::Lost)
     });
-    assert_eq!(world.state.routes().routes, routes);
+    assert_eq!(table::routes(&world.state).routes, routes);
     world.hearts.get_mut(&node).unwrap().is_connected = true;
 
     world.eventually("they run again", 10_000, |world| {
         world.state.instances().values().all(|instance| instance.seen.state == InstanceState::Running)
     });
-    assert_eq!(world.state.routes().routes, routes);
+    assert_eq!(table::routes(&world.state).routes, routes);
     assert_eq!(world.state.instances().len(), 2);
 }
 
@@ -122,7 +123,7 @@ fn crashed_instance_leaves_the_table_and_comes_back() {
 
     let heart = world.hearts.values_mut().next().unwrap();
     heart.crash(instance, now, 500);
-    let backends = |world: &World| world.state.routes().lookup(MAIN).unwrap().backends.len();
+    let backends = |world: &World| table::routes(&world.state).lookup(MAIN).unwrap().backends.len();
     world.eventually("it is out", 2_000, |world| backends(world) == 1);
 
     world.eventually("it is back", 5_000, |world| backends(world) == 2);
@@ -139,7 +140,7 @@ fn node_that_registers_again_is_the_same_node_and_its_routes_follow_its_address(
     let outcome = world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
 
     assert_eq!(outcome, Outcome::Node(world.state.nodes()[0].id));
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let backend = &table.lookup(MAIN).unwrap().backends[0];
     assert_eq!(backend.address.ip().to_string(), "10.9.9.9");
 }

@@ -8,11 +8,15 @@ use common::id::{Generation, NodeId};
 use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
-use pacemaker_core::State;
 use pacemaker_core::command::{
     AdoptProtocol, ApplyContext, ChangeIsolation, Command, CreateJoinToken, DescribeNode, InitializeCluster, JoinNode,
     JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
 };
+use pacemaker_core::{State, invariants};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::isolation::view::isolation_problems;
+use pacemaker_views::network::address_records;
+use pacemaker_views::notifications::alerts;
 use serde_json::json;
 
 use crate::generators::node;
@@ -55,7 +59,7 @@ impl Cluster {
         self.index += 1;
         let ctx = ApplyContext { now: self.now, index: Generation(self.index) };
         let outcome = self.state.apply(command, &ctx);
-        assert_eq!(self.state.invariants(), Vec::<String>::new());
+        assert_eq!(invariants::invariants(&self.state), Vec::<String>::new());
         outcome
     }
 
@@ -221,7 +225,7 @@ fn firewalls_admit_a_node_from_its_join_until_its_removal() {
     let mut cluster = Cluster::new();
     let address = node(2, &[Role::Heart]).address.into();
     let admits = |cluster: &Cluster| {
-        let assignment = cluster.state.assignment(NodeId(1), 1).unwrap();
+        let assignment = assignment::assignment(&cluster.state, NodeId(1), 1).unwrap();
         assert_eq!(assignment.generation, Generation(cluster.index));
         assignment.admitted.contains(&address)
     };
@@ -248,16 +252,16 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
     cluster.send(json!({ "SetDnsZone": { "name": "cluster.test", "zone": zone } }));
     cluster.send(json!({ "ChangeNetwork": { "change": { "manages_records": true } } }));
     let attempt = |cluster: &mut Cluster, failure: Option<&str>| {
-        let change = cluster.state.due_address_change()?;
+        let change = address_records::due_address_change(&cluster.state)?;
         cluster.send(json!({ "RecordAddressChange": { "change": change, "failure": failure } }));
         Some(format!("{} {}", change.address, change.is_wanted))
     };
 
     attempt(&mut cluster, Some("the token has expired"));
-    assert!(cluster.state.alerts(START)[0].notification.text.contains("has expired"));
+    assert!(alerts::alerts(&cluster.state, START)[0].notification.text.contains("has expired"));
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 true");
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.3 true");
-    assert!(cluster.state.alerts(START).is_empty());
+    assert!(alerts::alerts(&cluster.state, START).is_empty());
 
     cluster.send(json!({ "DrainNode": { "node": 2 } }));
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 false");
@@ -275,7 +279,7 @@ fn second_refusal_of_a_certificate_is_an_alert() {
     for alerts in [0, 1] {
         let failure = json!({ "name": "paasmaker.cluster.test", "why": "no", "again": 0, "is_refusal": true });
         cluster.send(json!({ "NoteCertificateFailure": failure }));
-        assert_eq!(cluster.state.alerts(START).len(), alerts);
+        assert_eq!(alerts::alerts(&cluster.state, START).len(), alerts);
     }
 }
 
@@ -286,11 +290,11 @@ fn cluster_whose_founder_cannot_isolate_asks_for_a_choice() {
     cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     let switch = |is_on| Command::ChangeIsolation(ChangeIsolation { change: IsolationChange::Switch { is_on } });
 
-    let undecided = cluster.state.isolation_problems();
+    let undecided = isolation_problems(&cluster.state);
     let refused = cluster.apply(&switch(true)).unwrap_err();
     cluster.apply(&switch(false)).unwrap();
 
     assert!(undecided[0].contains("`pm cluster isolate`"), "{undecided:?}");
     assert!(refused.message.contains("a node needs"), "{refused:?}");
-    assert_eq!(cluster.state.isolation_problems(), Vec::<String>::new());
+    assert_eq!(isolation_problems(&cluster.state), Vec::<String>::new());
 }

@@ -9,6 +9,8 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::limits::LOG_DRAINS_PER_APPLICATION_MAX;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::log_drains::log_drain_view;
+use pacemaker_views::notifications::{endings, figures};
 
 use super::{hello, job_of};
 use crate::world::World;
@@ -85,20 +87,20 @@ fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
         };
         let heart = world.reports.hearts.get_mut(&NodeId(node)).unwrap();
         heart.report.log_drains.insert(FIRST, status);
-        world.state.log_drain_alerts(&world.reports)
+        figures::log_drain_alerts(&world.state, &world.reports)
     };
 
     assert_eq!(report(&mut world, 2, 1), []);
     let alerts = report(&mut world, 1, 8);
 
     let drain = &world.state.log_drains(application)[0];
-    let view = world.state.log_drain_view(drain, &world.reports);
+    let view = log_drain_view(&world.state, drain, &world.reports);
     assert_eq!((view.status.lost_bytes, view.silent_nodes), (20, vec![NodeId(3)]));
     let message = &alerts[0].notification;
     assert!(message.text.contains("error of 1"), "{message:?}");
-    assert!(!world.state.is_undecided(&message.cause, &BTreeSet::new()));
+    assert!(!endings::is_undecided(&world.state, &message.cause, &BTreeSet::new()));
 
     world.hearts.get_mut(&NodeId(1)).unwrap().is_connected = false;
     world.run_for(5_000);
-    assert!(world.state.is_undecided(&message.cause, &BTreeSet::new()));
+    assert!(endings::is_undecided(&world.state, &message.cause, &BTreeSet::new()));
 }

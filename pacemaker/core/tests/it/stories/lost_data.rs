@@ -15,11 +15,17 @@ use pacemaker_core::command::{
     Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices, RegisterNode,
     RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
-use pacemaker_core::data::BackupTask;
-use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::data::backups::{self, BackupTask};
+use pacemaker_core::lookups::managed_servers::{self, ServerState};
+use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::settings::Sealed;
-use pacemaker_core::services::{ServerState, ServiceWork, Source};
+use pacemaker_views::data::{obstacles, problems_of_data};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::instances::one_off::{ClientPurpose, one_off_client};
+use pacemaker_views::routes::table;
+use pacemaker_views::services::{ServiceWork, renewal, service_work};
+use pacemaker_views::why;
 use serde_json::{Map, Value};
 
 use super::{MAIN, hello, nodes::silence};
@@ -63,12 +69,12 @@ pub(super) fn name() -> ServiceName {
 pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
     let end = world.now.after(common::time::Span(milliseconds));
     while world.now < end {
-        for application in world.state.outdated_since(Generation(0)) {
+        for application in renewal::outdated_since(&world.state, Generation(0)) {
             let renew = Command::RenewServices(RenewServices { application, rotate: None });
             // This is refused as busy while a job runs; the next round tries again.
             drop(world.apply(&renew));
         }
-        for work in world.state.service_work(Generation(0)) {
+        for work in service_work(&world.state, Generation(0)) {
             if let Some(credentials) = provide(world, &work) {
                 let job = work.job;
                 let record = Command::RecordServices(RecordServices { job, credentials });
@@ -82,11 +88,11 @@ pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
 /// The credentials of the services that a job waits for, once their servers run.
 fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> {
     let service = work.services.first()?;
-    let Source::Own(_) = world.state.source_of(work.application, service) else {
+    let Source::Own(_) = service_kinds::source_of(&world.state, work.application, service) else {
         return Some(service_credentials(&work.services));
     };
 
-    match world.state.server_state(work.application, &service.name) {
+    match managed_servers::server_state(&world.state, work.application, &service.name) {
         ServerState::Running { address, port } => {
             let address = ("hostname".to_owned(), Value::from(address.to_string()));
             let port = ("port".to_owned(), Value::from(port));
@@ -146,7 +152,7 @@ pub(super) type Outcome = Result<Option<(common::assignment::PackageReference, B
 
 /// Records the outcome of the first pending order.
 pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
-    let due = world.state.pending_orders().remove(0);
+    let due = backups::pending_orders(&world.state).remove(0);
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
@@ -172,13 +178,13 @@ pub(super) fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> 
 
 /// Checks that the missing data is reported with its remedies, and that deployments are refused.
 fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
-    let [problem] = &world.state.problems_of_data()[..] else {
-        panic!("one service is missing: {:?}", world.state.problems_of_data());
+    let [problem] = &problems_of_data(&world.state)[..] else {
+        panic!("one service is missing: {:?}", problems_of_data(&world.state));
     };
     for remedy in ["pm service restore hello db", "--empty", "pm node readmit"] {
         assert!(problem.contains(remedy), "{problem}");
     }
-    let reason = world.state.explain_application(SHOP, &world.reports).unwrap().lines.join("\n");
+    let reason = why::explain_application(&world.state, SHOP, &world.reports).unwrap().lines.join("\n");
     assert!(reason.contains("the data of `db` is missing"), "{reason}");
     let refusal = world.deploy(spec, Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::DataLost);
@@ -189,7 +195,7 @@ fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     let (mut world, spec) = shop(81, FILESYSTEM);
     let lost_node = lose_node(&mut world, &spec);
     assert_eq!(runs_on(&world, SHOP), []);
-    assert!(world.state.routes().lookup(MAIN).unwrap().lacks_data);
+    assert!(table::routes(&world.state).lookup(MAIN).unwrap().lacks_data);
     assert_data_missing(&mut world, &spec);
 
     world.add_node(4, &[Role::Heart]);
@@ -203,9 +209,9 @@ fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     let [node] = runs_on(&world, SHOP)[..] else {
         panic!("it runs on one node");
     };
-    let assignment = world.state.assignment(node, 1).unwrap();
+    let assignment = assignment::assignment(&world.state, node, 1).unwrap();
     assert_ne!(assignment.instances[0].directories, ["db"], "a new one");
-    assert_eq!(world.state.problems_of_data(), [] as [&str; 0]);
+    assert_eq!(problems_of_data(&world.state), [] as [&str; 0]);
     let refusal = world.apply(&empty).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid, "it has data again");
 
@@ -233,7 +239,7 @@ fn directory_is_restored_before_anything_runs_with_it() {
     lead_for(&mut world, 5_000);
 
     assert_eq!(runs_on(&world, SHOP).len(), 1);
-    assert_eq!(world.state.problems_of_data(), [] as [&str; 0]);
+    assert_eq!(problems_of_data(&world.state), [] as [&str; 0]);
 }
 
 #[test]
@@ -250,10 +256,10 @@ fn machine_that_comes_back_brings_its_data_back() {
         lead_for(&mut world, 10_000);
 
         assert_eq!(runs_on(&world, owner), [node], "{plugin}");
-        let assignment = world.state.assignment(node, 1).unwrap();
+        let assignment = assignment::assignment(&world.state, node, 1).unwrap();
         let mut directories = assignment.instances.iter().flat_map(|instance| &instance.directories);
         assert!(directories.all(|name| !name.contains('@')), "{plugin}");
-        assert_eq!(world.state.problems_of_data(), [] as [&str; 0]);
+        assert_eq!(problems_of_data(&world.state), [] as [&str; 0]);
         world.apply(&readmit).unwrap();
     }
 }
@@ -267,15 +273,15 @@ fn lost_database_is_restored_first_and_the_application_then_gets_its_address() {
     assert_data_missing(&mut world, &spec);
 
     order_task(&mut world, BackupTask::Restore(None));
-    let due = world.state.pending_orders().remove(0);
-    assert!(world.state.blocker_of(&due).unwrap().contains("is starting"));
+    let due = backups::pending_orders(&world.state).remove(0);
+    assert!(obstacles::blocker_of(&world.state, &due).unwrap().contains("is starting"));
     lead_for(&mut world, 10_000);
     assert_ne!(runs_on(&world, server), [lost_node]);
-    assert_eq!(world.state.blocker_of(&due), None);
+    assert_eq!(obstacles::blocker_of(&world.state, &due), None);
     assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
-    assert!(world.state.problems_of_data()[0].contains("pm job follow"));
+    assert!(problems_of_data(&world.state)[0].contains("pm job follow"));
 
-    let client = world.state.one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
+    let client = one_off_client(&world.state, SHOP, ClientPurpose::Database, InstanceId(99), &[]);
     let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
 
     record_outcome(&mut world, Ok(None));

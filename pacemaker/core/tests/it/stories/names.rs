@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use pacemaker_core::command::{Command, CreateWorkspace, Deploy, RejectionCode};
+use pacemaker_views::instances::explain::explain_instance;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::routes::table;
+use pacemaker_views::why;
 
 use crate::generators::{instance_type, version_spec, with_hostname};
 use crate::world::{Behaviour, World};
@@ -28,7 +32,7 @@ fn hostname_belongs_to_one_application() {
     }
 
     world.deploy_ok(&version_spec("two", vec![type_with("*.example.com")]));
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     assert_eq!(table.lookup("example.com").unwrap().application_name, "one");
     assert_eq!(table.lookup("a.example.com").unwrap().application_name, "two");
 }
@@ -118,8 +122,8 @@ fn explanation_names_the_router_that_is_waited_for() {
     let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.run_for(5_000);
 
-    let by_job = world.state.explain_job(job, &world.reports).unwrap();
-    let by_application = world.state.explain_application(target.application, &world.reports).unwrap();
+    let by_job = explain_job(&world.state, job, &world.reports).unwrap();
+    let by_application = why::explain_application(&world.state, target.application, &world.reports).unwrap();
 
     let line = format!("waiting for the router of node {router} (node1) to acknowledge");
     for explanation in [by_job, by_application] {
@@ -135,11 +139,11 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(3_000);
 
-    let explanation = world.state.explain_application(target.application, &world.reports).unwrap();
+    let explanation = why::explain_application(&world.state, target.application, &world.reports).unwrap();
 
     assert!(explanation.lines.iter().any(|line| line == "node 1 (node1) is silent"), "{explanation:#?}");
     let (instance, _) = world.state.instances().first_key_value().unwrap();
-    let explanation = world.state.explain_instance(*instance, &world.reports).unwrap();
+    let explanation = explain_instance(&world.state, *instance, &world.reports).unwrap();
     assert!(explanation.summary.contains("is lost"), "{explanation:#?}");
 }
 
@@ -152,7 +156,7 @@ fn explanation_of_many_instances_stays_short() {
     }
     world.run_for(10_000);
 
-    let explanation = world.state.explain_application(target.application, &world.reports).unwrap();
+    let explanation = why::explain_application(&world.state, target.application, &world.reports).unwrap();
 
     let text = explanation.lines.join("\n");
     assert!(text.contains(" more instances of `web`: `pm why instance:"), "{text}");

@@ -7,8 +7,11 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, OrderBackup, PlanBackups, RecordBackup, RecordTestRestore};
-use pacemaker_core::data::{BackupTask, NO_SPACE};
+use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_views::data::backups::failing::problems_of_backups;
+use pacemaker_views::data::backups::nightly::{self, NO_SPACE, due_nightly, nightly_usage};
+use pacemaker_views::data::backups::test_restores;
 
 use super::backups::{back_up, numbers, order_task, record_outcome, service, world};
 use super::files::{deploy_spec, with_files};
@@ -22,7 +25,7 @@ const DAY: u64 = 24 * HOUR;
 fn next_due(world: &World, application: ApplicationId, utc_offset: i32) -> Option<Timestamp> {
     (0..3 * DAY / MINUTE)
         .map(|minute| world.now.after(Span(minute * MINUTE)))
-        .find(|now| world.state.due_nightly(*now, utc_offset).contains(&(application, service())))
+        .find(|now| due_nightly(&world.state, *now, utc_offset).contains(&(application, service())))
 }
 
 fn advance(world: &mut World, milliseconds: u64) {
@@ -46,7 +49,7 @@ fn back_up_large(world: &mut World) {
 
 /// Records the result of the test that is due.
 fn record_test(world: &mut World, failure: Option<&str>) {
-    let due = world.state.due_tests(world.now).remove(0);
+    let due = test_restores::due_tests(&world.state, world.now).remove(0);
     let command = Command::RecordTestRestore(RecordTestRestore {
         application: due.application,
         service: due.service,
@@ -63,7 +66,7 @@ fn record_test(world: &mut World, failure: Option<&str>) {
 }
 
 fn due_test(world: &World) -> Option<(u64, TestDepth, bool)> {
-    let due = world.state.due_tests(world.now).pop()?;
+    let due = test_restores::due_tests(&world.state, world.now).pop()?;
     Some((due.backup.number, due.depth, due.can_wait))
 }
 
@@ -79,10 +82,10 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
 
     let first = next_due(&world, ApplicationId(4), 0).unwrap();
     assert_eq!(first.since(world.now), Span(10 * MINUTE));
-    assert_eq!(world.state.problems_of_backups(first), [""; 0]);
+    assert_eq!(problems_of_backups(&world.state, first), [""; 0]);
 
     world.now = first;
-    for (application, service) in world.state.due_nightly(first, 0) {
+    for (application, service) in due_nightly(&world.state, first, 0) {
         world
             .apply(&Command::OrderBackup(OrderBackup {
                 application,
@@ -145,10 +148,11 @@ fn freeing_space_deletes_old_nightly_backups_but_not_the_newest_or_manual_ones()
     for by in [None, Some("laura"), None, None] {
         back_up(&mut world, by);
     }
-    let surplus =
-        |bytes| -> Vec<u64> { world.state.surplus_backups(bytes).iter().map(|command| command.number).collect() };
+    let surplus = |bytes| -> Vec<u64> {
+        nightly::surplus_backups(&world.state, bytes).iter().map(|command| command.number).collect()
+    };
 
-    let usage = world.state.nightly_usage(ApplicationId(1), &service()).unwrap();
+    let usage = nightly_usage(&world.state, ApplicationId(1), &service()).unwrap();
 
     assert_eq!((usage.total, usage.reserved, usage.budget(79)), (21, 0, 25));
     assert_eq!([surplus(0), surplus(7), surplus(1_000)], [vec![], vec![1], vec![1, 3]]);
@@ -183,12 +187,12 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
     }
 
     assert_eq!(numbers(&world), [1, 3, 4, 5, 6, 7, 8, 9]);
-    let problems = world.state.problems_of_backups(world.now);
+    let problems = problems_of_backups(&world.state, world.now);
     assert!(problems[0].contains("could not be restored in a test: a table is missing"), "{problems:?}");
     assert_eq!(due_test(&world), None);
 
     advance(&mut world, 6 * HOUR);
     record_test(&mut world, None);
-    assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+    assert_eq!(problems_of_backups(&world.state, world.now), [""; 0]);
     assert_eq!(numbers(&world), [3, 4, 5, 6, 7, 8, 9]);
 }

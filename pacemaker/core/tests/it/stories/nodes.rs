@@ -8,7 +8,9 @@ use common::node::{NodeState, Role};
 use common::time::Span;
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{Command, DrainNode, RejectionCode, RemoveNode, UndrainNode};
-use pacemaker_core::plan;
+use pacemaker_views::plan::plan;
+use pacemaker_views::routes::table;
+use pacemaker_views::why;
 
 use crate::generators::{exclusive_type, instance_type, version_spec};
 use crate::world::{SETTINGS, World};
@@ -68,13 +70,13 @@ fn impossible_drain_keeps_the_instances_and_reports_why() {
     let mut world = World::new(43, 1);
     let target = world.deploy_ok(&hello(2));
     let node = first_node(&world);
-    let before = world.state.routes();
+    let before = table::routes(&world.state);
 
     world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
     world.run_for(5_000);
 
-    assert_eq!(world.state.routes(), before);
-    let text = world.state.explain_application(target.application, &world.reports).unwrap().lines.join("\n");
+    assert_eq!(table::routes(&world.state), before);
+    let text = why::explain_application(&world.state, target.application, &world.reports).unwrap().lines.join("\n");
     assert!(text.contains("is being drained"), "{text}");
     assert!(text.contains("no other node can run"), "{text}");
 
@@ -250,7 +252,7 @@ fn first_node(world: &World) -> NodeId {
 }
 
 fn backends(world: &World) -> Vec<InstanceId> {
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let route = table.lookup(MAIN).unwrap();
     route.backends.iter().map(|backend| backend.instance).collect()
 }

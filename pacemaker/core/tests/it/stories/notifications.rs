@@ -6,10 +6,12 @@ use common::api::notifications::ChannelKind;
 use common::id::ChannelId;
 use pacemaker_core::command::{AddChannel, Command, RecordIncidents};
 use pacemaker_core::limits::OUTBOX_MAX;
-use pacemaker_core::notifications::Traffic;
+use pacemaker_core::notifications::channels::channel_of;
 use pacemaker_core::records::notifications::Subscription;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::notifications::figures::{self, Traffic};
+use pacemaker_views::notifications::{alerts, endings};
 
 use crate::world::{Behaviour, World};
 
@@ -24,19 +26,19 @@ pub(super) fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
         user: None,
     };
     world.apply(&Command::AddChannel(AddChannel(subscription.clone()))).unwrap();
-    world.state.channel_of(&subscription).unwrap()
+    channel_of(&world.state, &subscription).unwrap()
 }
 
 /// Records the present problems as the leader does, without its delays.
 pub(super) fn record_alerts(world: &mut World) {
-    let active = world.state.alerts(world.now);
+    let active = alerts::alerts(&world.state, world.now);
     let resolved = world
         .state
         .notifications()
         .incidents
         .keys()
         .filter(|cause| active.iter().all(|alert| alert.notification.cause != **cause))
-        .filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()))
+        .filter(|cause| !endings::is_undecided(&world.state, cause, &BTreeSet::new()))
         .cloned()
         .collect();
     world.apply(&Command::RecordIncidents(RecordIncidents { present: active, over: resolved })).unwrap();
@@ -120,7 +122,7 @@ fn requests_are_reported_if_many_fail_or_most_are_slow() {
     let mut world = World::new(84, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let title = |requests, errors, median_us| {
-        let alert = world.state.traffic_alert(application, Traffic { requests, errors, median_us });
+        let alert = figures::traffic_alert(&world.state, application, Traffic { requests, errors, median_us });
         alert.map(|alert| alert.notification.title.replace("default/hello: ", ""))
     };
 
@@ -137,7 +139,7 @@ fn outage_is_reported_after_a_milder_problem_but_not_the_reverse() {
 
     for errors in [0, 50, 0, 50] {
         let traffic = Traffic { requests: 100, errors, median_us: 4_000_000 };
-        let active = world.state.traffic_alert(application, traffic).into_iter().collect();
+        let active = figures::traffic_alert(&world.state, application, traffic).into_iter().collect();
         let record = RecordIncidents { present: active, over: Vec::new() };
         world.apply(&Command::RecordIncidents(record)).unwrap();
     }

@@ -8,6 +8,9 @@ use common::time::Span;
 use pacemaker_core::command::{Command, RecordFetch, RecordLook};
 use pacemaker_core::records::repositories::{BRANCH, LookFindings, Watch};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::repositories::connection;
+use pacemaker_views::notifications::held::redacted_held_commit;
+use pacemaker_views::repositories::held::held_commit;
 
 use super::hello;
 use super::notifications::{record_alerts, subscribe, titles};
@@ -93,7 +96,7 @@ fn failed_push_is_not_also_announced_as_held() {
         error: None,
         application,
         pull_request: BRANCH,
-        asked: world.state.repository(application).unwrap().wanted[&BRANCH].asked,
+        asked: connection::repository(&world.state, application).unwrap().wanted[&BRANCH].asked,
         fetched: Fetched { revision: Some(revision), ..Fetched::default() },
         failure: Some("the manifest is invalid".to_owned()),
     };
@@ -101,7 +104,7 @@ fn failed_push_is_not_also_announced_as_held() {
     world.apply(&Command::RecordFetch(failed)).unwrap();
     record_alerts(world);
 
-    assert!(world.state.held_commit(application).is_some());
+    assert!(held_commit(&world.state, application).is_some());
     assert_eq!(scenario.titles(), ["could not deploy from its repository"]);
 }
 
@@ -124,7 +127,7 @@ fn viewers_do_not_learn_the_address_of_the_repository() {
     for outcome in [Ok(("aaa".to_owned(), Verdict::Unchecked)), Err("git.test is down".to_owned())] {
         scenario.look(outcome);
 
-        let held = scenario.world.state.redacted_held_commit(scenario.application);
+        let held = redacted_held_commit(&scenario.world.state, scenario.application);
         assert!(!held.unwrap().to_string().contains("git.test"));
     }
 }

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{ApplicationId, Generation, NodeId, WorkspaceStub};
 use common::repository::Fetched;
 use pacemaker_core::command::{Command, ConnectRepository, RecordFetch};
-use pacemaker_core::data::BackupTask;
+use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
-use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::notifications::figures::{self, Traffic};
+use pacemaker_views::notifications::{alerts, endings};
 
 use super::notifications::{fail_to_deploy, record_alerts, subscribe, titles};
 use super::{backups, hello, job_of, runs};
@@ -46,7 +47,7 @@ fn pruning_its_job_does_not_resolve_a_failed_deployment() {
         world.finish(job);
     }
     record_alerts(&mut world);
-    assert_eq!(world.state.alerts(world.now), [], "the job is pruned");
+    assert_eq!(alerts::alerts(&world.state, world.now), [], "the job is pruned");
     assert_eq!(titles(&world, channel).len(), 1);
 
     world.deploy_ok(&hello(1));
@@ -59,17 +60,17 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     let mut world = World::new(313, 2);
     let application = world.deploy_ok(&hello(1)).application;
     let traffic = Traffic { requests: 100, errors: 100, median_us: 1 };
-    let alert = world.state.traffic_alert(application, traffic).unwrap();
+    let alert = figures::traffic_alert(&world.state, application, traffic).unwrap();
     let cause = &alert.notification.cause;
     let nothing = BTreeSet::new();
-    assert!(!world.state.is_undecided(cause, &nothing));
+    assert!(!endings::is_undecided(&world.state, cause, &nothing));
 
     world.routers.get_mut(&NodeId(1)).unwrap().is_connected = false;
     world.run_for(5_000);
 
-    assert!(world.state.is_undecided(cause, &nothing));
+    assert!(endings::is_undecided(&world.state, cause, &nothing));
     let served_elsewhere = BTreeSet::from([application]);
-    assert!(!world.state.is_undecided(cause, &served_elsewhere));
+    assert!(!endings::is_undecided(&world.state, cause, &served_elsewhere));
 }
 
 pub(crate) fn connect(world: &mut World, application: ApplicationId, watch: Watch) {

@@ -7,12 +7,16 @@ use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, CommitPackage, CreateToken, Deploy, ForgetPackages, RejectionCode};
+use pacemaker_core::invariants;
 use pacemaker_core::limits::PACKAGE_GRACE;
+use pacemaker_core::packages::stored::unused_packages;
+use pacemaker_core::records::users::{Author, Scope};
+use pacemaker_core::users::holder;
+use pacemaker_views::packages::stored::may_use_package;
 
 use crate::generators::package;
 use crate::machine::Machine;
 use crate::world::World;
-use pacemaker_core::records::users::{Author, Scope};
 
 use super::hello;
 
@@ -31,14 +35,14 @@ fn only_unused_packages_are_removed_after_their_grace_period() {
     assert!(machine.state.has_package(&built.digest), "within its grace");
 
     machine.now = later(machine.now);
-    assert_eq!(machine.state.unused_packages(machine.now), BTreeSet::from([built.digest.clone()]));
+    assert_eq!(unused_packages(&machine.state, machine.now), BTreeSet::from([built.digest.clone()]));
     machine.apply(&forget).unwrap();
 
     assert!(machine.state.has_package(&source.digest), "a version needs it");
     assert!(!machine.state.has_package(&built.digest));
     let refusal = machine.apply(&deployment(&built.digest)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::PackageNotFound);
-    assert_eq!(machine.state.invariants(), Vec::<String>::new());
+    assert_eq!(invariants::invariants(&machine.state), Vec::<String>::new());
 }
 
 #[test]
@@ -50,7 +54,7 @@ fn requesting_a_package_again_restarts_its_grace_period() {
 
     machine.now = machine.now.after(PACKAGE_GRACE);
 
-    let unused = machine.state.unused_packages(machine.now);
+    let unused = unused_packages(&machine.state, machine.now);
     assert!(!unused.contains(&built.digest), "{unused:?}");
 }
 
@@ -81,8 +85,8 @@ fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() 
     for (name, may_use_deployed, may_use_new) in
         [("reads", true, false), ("looks", false, true), ("everywhere", true, true)]
     {
-        let holder = world.state.holder(Digest::of(name.as_bytes()).as_str()).unwrap();
-        let may_use = |digest| world.state.may_use_package(&holder, digest);
+        let holder = holder::holder(&world.state, Digest::of(name.as_bytes()).as_str()).unwrap();
+        let may_use = |digest| may_use_package(&world.state, &holder, digest);
         assert_eq!(may_use(&deployed), may_use_deployed, "{name}");
         assert_eq!(may_use(&new.digest), may_use_new, "{name}");
     }

@@ -8,7 +8,8 @@ use common::id::NodeId;
 use common::node::{NodeDescription, Role};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{Command, DrainNode, RegisterNode, RejectionCode};
-use pacemaker_core::plan;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::plan::plan;
 
 use crate::generators::{instance_type, node, version_spec};
 use crate::world::{Behaviour, World};
@@ -174,7 +175,7 @@ fn placement_that_cannot_be_met_is_explained_node_by_node() {
     world.apply(&Command::DrainNode(DrainNode { node: NodeId(3) })).unwrap();
     world.run_for(500);
 
-    let text = world.state.explain_job(job, &world.reports).unwrap().lines.join("\n");
+    let text = explain_job(&world.state, job, &world.reports).unwrap().lines.join("\n");
     for line in ["node 1 (node1) has the tag number: 1, but `placement` requires 3", "node 3 (node3) is being drained"]
     {
         assert!(text.contains(line), "{text}");

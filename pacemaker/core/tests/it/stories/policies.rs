@@ -5,8 +5,10 @@ use common::api::workspaces::WorkspaceChange;
 use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
 use common::workspace::WorkspacePolicy;
-use pacemaker_core::cluster::usage::{HOUR, month_of};
 use pacemaker_core::command::{ChangeWorkspace, Command, DeleteApplication, Expire, RecordUsage, Restart};
+use pacemaker_core::workspaces::usage::{HOUR, month_of};
+use pacemaker_views::notifications::alerts;
+use pacemaker_views::workspaces::usage::usage_in;
 
 use super::{hello, job_of};
 use crate::world::World;
@@ -35,7 +37,11 @@ fn application_is_deleted_only_after_the_full_notice_period() {
     assert_eq!(after_days(&mut world, application, 22), None);
     // The cluster was off for longer than the application's life.
     assert_eq!(after_days(&mut world, application, 100), Some(world.now.after(Span(7 * DAY))));
-    assert!(world.state.alerts(world.now).iter().any(|alert| alert.notification.title.ends_with("will be deleted")));
+    assert!(
+        alerts::alerts(&world.state, world.now)
+            .iter()
+            .any(|alert| alert.notification.title.ends_with("will be deleted"))
+    );
     after_days(&mut world, application, 6);
     assert_eq!(world.state.applications()[&application].job, None);
 
@@ -69,7 +75,7 @@ fn usage_counts_once_and_outlives_its_application_for_a_year() {
     };
     let start = Timestamp::parse("2027-01-10T00:00:00Z").unwrap();
     let cpu_ms = |world: &World| {
-        world.state.usage_in(&month_of(start), &[].into()).iter().map(|(_, row)| row.used.cpu_ms).sum::<u64>()
+        usage_in(&world.state, &month_of(start), &[].into()).iter().map(|(_, row)| row.used.cpu_ms).sum::<u64>()
     };
 
     for from in [start, start, start.after(HOUR)] {

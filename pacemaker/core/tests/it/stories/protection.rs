@@ -5,8 +5,12 @@ use common::manifest::service::POSTGRES;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{AdoptProtocol, Command, DeleteBackup, MarkPoint, Protect};
+use pacemaker_core::data::backups;
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
-use pacemaker_core::protection::PointPlan;
+use pacemaker_core::lookups::backups::can_back_up;
+use pacemaker_core::protection::marks::plan_mark;
+use pacemaker_core::protection::plan::PointPlan;
+use pacemaker_views::protection::protection_view;
 
 use super::backups::{back_up, numbers, record_outcome, restore, service, world};
 use super::files::deploy;
@@ -26,7 +30,7 @@ pub(crate) fn protect(world: &mut World, application: ApplicationId) {
 /// The readiness for a point at a time when no existing backup is recent.
 fn readiness_later(world: &World) -> PointPlan {
     let later = world.now.after(RECENT_BACKUP).after(Span::seconds(1));
-    world.state.plan_mark(SHOP, later)
+    plan_mark(&world.state, SHOP, later)
 }
 
 #[test]
@@ -48,11 +52,11 @@ fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
     protect(&mut world, SHOP);
     let order_backups = MarkPoint { application: SHOP, before: None };
     world.apply(&Command::MarkPoint(order_backups)).unwrap();
-    let order = world.state.pending_orders()[0].order.order;
+    let order = backups::pending_orders(&world.state)[0].order.order;
 
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
 
-    let gaps = world.state.plan_mark(SHOP, world.now).gaps;
+    let gaps = plan_mark(&world.state, SHOP, world.now).gaps;
     assert!(gaps[0].reason.ends_with("the disk is full"), "{gaps:?}");
     assert_eq!(readiness_later(&world).to_back_up, [service()]);
 }
@@ -74,7 +78,7 @@ fn service_that_was_detached_long_ago_does_not_prevent_points() {
     protect(&mut world, SHOP);
 
     assert_eq!(numbers(&world), [1]);
-    assert!(!world.state.can_back_up(SHOP, &service()));
+    assert!(!can_back_up(&world.state, SHOP, &service()));
     assert_eq!(readiness_later(&world), PointPlan::default());
 }
 
@@ -93,7 +97,7 @@ fn lost_data_makes_a_point_impossible() {
 fn point_after_a_restore_needs_a_backup_of_the_restored_data() {
     let mut world = world(325);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| world.state.plan_mark(SHOP, world.now);
+    let readiness = |world: &World| plan_mark(&world.state, SHOP, world.now);
     back_up(&mut world, None);
     back_up(&mut world, None);
 
@@ -134,7 +138,7 @@ fn deleted_backup_leaves_only_the_points_that_had_it() {
     let delete = DeleteBackup { application: SHOP, service: service(), number: 1 };
     world.apply(&Command::DeleteBackup(delete)).unwrap();
 
-    let points = world.state.protection_view(SHOP, world.now).unwrap().points;
+    let points = protection_view(&world.state, SHOP, world.now).unwrap().points;
     assert!(points[0].services.is_empty() && points[1].deleted.is_empty());
     assert_eq!(points[0].deleted, [service()].into());
     assert_eq!(points[1].services, [(service(), Some(2))].into());

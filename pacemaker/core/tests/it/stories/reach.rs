@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use common::id::{InstanceId, NodeId};
+use pacemaker_views::applications::view::application_views;
+use pacemaker_views::instances::network_faults::describe_network_faults;
+use pacemaker_views::routes::table;
 
 use crate::world::World;
 
@@ -10,7 +13,7 @@ use super::{MAIN, hello};
 
 /// The nodes of the instances that requests go to.
 fn placements(world: &World) -> Vec<NodeId> {
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let backends = &table.lookup(MAIN).unwrap().backends;
     let node = |instance: InstanceId| world.state.instances()[&instance].node;
     backends.iter().map(|backend| node(backend.instance)).collect()
@@ -30,7 +33,7 @@ fn nodes(world: &World) -> Vec<NodeId> {
 
 /// For each instance that `pm status` shows as unreachable, its node and the routers that cannot reach it.
 fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
-    let views = world.state.application_views(common::public_url::RouterPorts::plain(80));
+    let views = application_views(&world.state, common::public_url::RouterPorts::plain(80));
     views
         .iter()
         .flat_map(|view| &view.versions)
@@ -81,7 +84,7 @@ fn isolated_router_does_not_cause_instances_to_move() {
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     assert_eq!(before, after);
     assert_eq!(unreachable(&world), []);
-    let problems = world.state.describe_network_faults(&world.reports);
+    let problems = describe_network_faults(&world.state, &world.reports);
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].contains("other machines"), "{problems:?}");
 }
@@ -99,7 +102,7 @@ fn no_instance_is_stopped_if_no_other_node_is_more_reachable() {
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     assert_eq!(before, after);
     assert_eq!(unreachable(&world).len(), 2);
-    assert_eq!(world.state.describe_network_faults(&world.reports).len(), 2);
+    assert_eq!(describe_network_faults(&world.state, &world.reports).len(), 2);
 }
 
 #[test]

@@ -4,11 +4,13 @@ use common::id::{JobId, NodeId};
 use common::job::{JobKind, JobState, StepName};
 use common::node::NodeState;
 use pacemaker_core::command::{AbortJob, Command, DeleteApplication, RejectionCode, StartRun};
+use pacemaker_core::lookups::jobs::visible_jobs;
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::instances::assignment;
 
 use super::{hello, job_of};
 use crate::world::World;
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::settings::Sealed;
 
 pub(super) fn run(target: VersionTarget, node: NodeId) -> Command {
     Command::StartRun(StartRun {
@@ -36,15 +38,15 @@ fn command_runs_beside_a_deployment() {
     let node = instance_node(&world);
 
     let job = job_of(&world.apply(&run(target, node)).unwrap());
-    let assignment = world.state.assignment(node, 1).unwrap();
+    let assignment = assignment::assignment(&world.state, node, 1).unwrap();
     assert!(assignment.builds[0].run.as_ref().unwrap().command.is_some());
     assert_eq!(state(&world, job), JobState::Running);
     world.deploy_ok(&hello(1));
 
     let ended = world.finish(job);
     assert_eq!((ended.kind, ended.state), (JobKind::Run, JobState::Succeeded));
-    assert!(world.state.assignment(node, 1).unwrap().builds.is_empty());
-    assert!(world.state.visible_jobs(None, None, |kind| kind != JobKind::Run, 9, |_| true).len() == 2);
+    assert!(assignment::assignment(&world.state, node, 1).unwrap().builds.is_empty());
+    assert!(visible_jobs(&world.state, None, None, |kind| kind != JobKind::Run, 9, |_| true).len() == 2);
 }
 
 #[test]

@@ -13,13 +13,20 @@ use pacemaker_core::command::{
     AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService, Outcome,
     PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, Rollback,
 };
-use pacemaker_core::services::{CleanupKind, ServiceGoal, ServiceWork, Source};
-
-use crate::generators::node;
-use crate::world::{Behaviour, World};
+use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::services::cleanup::CleanupKind;
+use pacemaker_views::definition;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::jobs::explain::explain_job;
+use pacemaker_views::releases::overrides;
+use pacemaker_views::services::{ServiceGoal, ServiceWork, service_work, waits_for_services};
+use pacemaker_views::toolchains::servers;
+
+use crate::generators::node;
+use crate::world::{Behaviour, World};
 
 use super::{hello, job_of};
 
@@ -40,7 +47,7 @@ fn with_database(size: &str) -> VersionSpec {
 
 /// The work on services that a newly elected leader finds for this job.
 fn work_for(world: &World, job: JobId) -> ServiceWork {
-    let mut work = world.state.service_work(Generation(0));
+    let mut work = service_work(&world.state, Generation(0));
     work.retain(|work| work.job == job);
     assert_eq!(work.len(), 1, "{work:?}");
     work.remove(0)
@@ -63,7 +70,7 @@ fn release_starts_once_its_services_exist_and_gets_their_credentials() {
     world.run_for(2_000);
     assert_eq!(world.job(job).steps[0].name, StepName::Services);
     assert_eq!(world.job(job).steps[0].state, JobState::Running);
-    let reason = world.state.explain_job(job, &world.reports).unwrap();
+    let reason = explain_job(&world.state, job, &world.reports).unwrap();
     assert!(reason.lines.iter().any(|line| line.contains("services")));
 
     let work = work_for(&world, job);
@@ -74,7 +81,7 @@ fn release_starts_once_its_services_exist_and_gets_their_credentials() {
 
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     let node = *world.hearts.keys().next().unwrap();
-    let assignment = world.state.assignment(node, 1).unwrap();
+    let assignment = assignment::assignment(&world.state, node, 1).unwrap();
     assert_eq!(assignment.instances[0].services, created);
 
     // The result of a deposed leader arrives late.
@@ -97,14 +104,14 @@ fn services_are_deleted_with_their_application_and_not_before() {
     aborted.services[0].name = ServiceName::parse("other").unwrap();
     let (job, _) = deploy(&mut world, &aborted);
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
-    assert!(!world.state.waits_for_services(job));
+    assert!(!waits_for_services(&world.state, job));
     let target = world.deploy_ok(&hello(1));
-    assert_eq!(world.state.service_work(Generation(0)), []);
+    assert_eq!(service_work(&world.state, Generation(0)), []);
 
     let application = target.application;
     let delete = Command::DeleteApplication(DeleteApplication { application });
     let job = job_of(&world.apply(&delete).unwrap());
-    world.eventually("only the services are left", 20_000, |world| world.state.waits_for_services(job));
+    world.eventually("only the services are left", 20_000, |world| waits_for_services(&world.state, job));
 
     let work = work_for(&world, job);
     assert_eq!(work.goal, ServiceGoal::Absent);
@@ -124,7 +131,7 @@ fn aborted_release_gets_its_missing_services_when_it_is_started() {
     let outcome = world.apply(&Command::PromoteVersion(PromoteVersion(target))).unwrap();
 
     let job = job_of(&outcome);
-    assert!(world.state.waits_for_services(job));
+    assert!(waits_for_services(&world.state, job));
     record(&mut world, job, service_credentials(&spec.services));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
@@ -167,7 +174,7 @@ fn offer_is_limited_to_its_workspace_but_existing_services_keep_it() {
     let (_, target) = deploy(&mut world, &spec);
     let source = |world: &World| {
         let service = &spec.services[0];
-        world.state.source_of(target.application, service)
+        service_kinds::source_of(&world.state, target.application, service)
     };
     assert!(matches!(source(&world), Source::Own(_)));
 
@@ -197,12 +204,12 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     world.apply(&offer_to(&[])).unwrap();
     assert_eq!(world.apply(&add).unwrap(), Outcome::Done);
 
-    let attached = world.state.definition(&workspace, &name).services;
+    let attached = definition::definition(&world.state, &workspace, &name).services;
     assert_eq!(attached, [service.clone()]);
     let application = *world.state.applications().keys().next().unwrap();
     let names = ["DATABASE_URL", "LEVEL"].map(|name| name.parse().unwrap());
     let waiting = &world.state.applications()[&application];
-    let overrides = world.state.overrides(waiting, None, &names);
+    let overrides = overrides::overrides(&world.state, waiting, None, &names);
     assert_eq!(overrides, [(names[0].clone(), service.name.clone())].into());
 
     let delete = Command::DeleteService(DeleteService { application, service: service.name });
@@ -234,7 +241,7 @@ fn extension_whose_release_does_not_go_live_is_forgotten() {
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     world.finish(job);
 
-    let definition = world.state.definition(&add.workspace, &add.application);
+    let definition = definition::definition(&world.state, &add.workspace, &add.application);
     assert_eq!(definition.services, [database]);
 }
 
@@ -254,11 +261,11 @@ fn rollback_creates_a_service_only_after_its_predecessor_is_deleted() {
     world.apply(&Command::Rollback(Rollback { application })).unwrap();
     world.run_for(1_000);
 
-    assert_eq!(world.state.service_work(Generation(0)), []);
+    assert_eq!(service_work(&world.state, Generation(0)), []);
     let before = world.state.applied();
     let cleanup = RecordCleanup { application, service: service.clone(), task: CleanupKind::Remove };
     world.apply(&Command::RecordCleanup(cleanup)).unwrap();
-    assert_eq!(world.state.service_work(before)[0].rotations[&service], 1);
+    assert_eq!(service_work(&world.state, before)[0].rotations[&service], 1);
 }
 
 #[test]
@@ -299,9 +306,9 @@ fn version_that_cannot_apply_is_refused() {
     service.plugin = PluginName::parse(POSTGRES).unwrap();
     world.apply(&offer_to(&[])).unwrap();
 
-    let without_version = world.state.version_obstacle(&workspace, &name, &service);
+    let without_version = servers::version_obstacle(&world.state, &workspace, &name, &service);
     service.version = Some(16);
-    let with_version = world.state.version_obstacle(&workspace, &name, &service);
+    let with_version = servers::version_obstacle(&world.state, &workspace, &name, &service);
 
     assert_eq!(without_version, None);
     assert!(with_version.unwrap().contains("shared server"));

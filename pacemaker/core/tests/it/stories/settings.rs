@@ -7,10 +7,10 @@ use common::id::JobId;
 use common::job::{JobState, StepName};
 use common::time::Span;
 use pacemaker_core::command::{ChangeSettings, Command, Outcome, RejectionCode, Rollback};
+use pacemaker_core::records::settings::Value;
 
 use super::{current, hello, job_of};
 use crate::world::{Behaviour, World};
-use pacemaker_core::records::settings::Value;
 
 pub(super) fn with_release(spec: VersionSpec) -> VersionSpec {
     let script = ShellScript { commands: vec!["migrate".to_owned()] };

@@ -11,6 +11,7 @@ use common::shared_directory::SharedStorage;
 use pacemaker_core::command::{ChangeOffer, Command, MoveFiles, RejectionCode};
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::instances::assignment;
 
 use super::files::{deploy_spec, with_files};
 use crate::world::World;
@@ -44,7 +45,7 @@ fn deployed_world() -> World {
 }
 
 fn assigned_instances(world: &World, node: NodeId) -> Vec<AssignedInstance> {
-    world.state.assignment(node, 1).unwrap().instances
+    assignment::assignment(&world.state, node, 1).unwrap().instances
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use common::id::NodeId;
 use common::node::{NodeState, Role};
 use pacemaker_core::command::{Command, DrainForShutdown, DrainNode};
+use pacemaker_views::nodes::shutdown;
 
 use super::{files, hello};
 use crate::world::World;
@@ -25,10 +26,10 @@ fn boot(world: &mut World, node: NodeId) -> NodeState {
 fn node_is_emptied_for_its_shutdown_and_returns_with_its_agent() {
     let mut world = World::new(1, 2);
     world.deploy_ok(&hello(4));
-    assert_eq!(world.state.movable_instances_on(ONE), 2);
+    assert_eq!(shutdown::movable_instances_on(&world.state, ONE), 2);
 
     shut_down(&mut world, ONE);
-    world.eventually("nothing is left to move", 20_000, |world| world.state.movable_instances_on(ONE) == 0);
+    world.eventually("nothing is left to move", 20_000, |world| shutdown::movable_instances_on(&world.state, ONE) == 0);
 
     assert_eq!(world.state.instances_on(TWO), 4);
     assert_eq!(boot(&mut world, ONE), NodeState::Active);
@@ -57,7 +58,7 @@ fn shutdown_does_not_wait_for_instances_with_data_on_the_machine() {
 
     shut_down(&mut world, node);
 
-    assert_eq!(world.state.movable_instances_on(node), 0);
+    assert_eq!(shutdown::movable_instances_on(&world.state, node), 0);
 }
 
 #[test]
@@ -66,9 +67,9 @@ fn machines_that_shut_down_together_do_not_wait_for_each_other() {
     world.deploy_ok(&hello(4));
 
     shut_down(&mut world, ONE);
-    assert!(world.state.has_other_serving_node(TWO));
+    assert!(shutdown::has_other_serving_node(&world.state, TWO));
     shut_down(&mut world, TWO);
 
-    let moving = [ONE, TWO].map(|node| world.state.movable_instances_on(node));
+    let moving = [ONE, TWO].map(|node| shutdown::movable_instances_on(&world.state, node));
     assert_eq!(moving, [0, 0]);
 }

@@ -6,7 +6,12 @@ use common::id::{JobId, NodeId};
 use common::job::JobState;
 use common::node::Role;
 use pacemaker_core::command::{AbortJob, Command, MoveInstance, Rebalance};
-use pacemaker_core::instances::MoveProgress;
+use pacemaker_core::instances::moving::{self, MoveProgress};
+use pacemaker_views::instances::problems::problems_of_instances;
+use pacemaker_views::instances::spread;
+use pacemaker_views::instances::spread::loss::consequences_of_losing;
+use pacemaker_views::procedures;
+use pacemaker_views::routes::table;
 
 use crate::world::{Behaviour, World};
 
@@ -33,23 +38,23 @@ fn counts(world: &World) -> Vec<usize> {
 fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
     let mut world = World::new(71, 1);
     world.deploy_ok(&hello(5));
-    assert_eq!(world.state.crowded_types(), [], "there is no other node");
+    assert_eq!(spread::crowded_types(&world.state), [], "there is no other node");
     add_nodes(&mut world, &[2, 3]);
-    assert_eq!(world.state.crowded_types().len(), 1);
+    assert_eq!(spread::crowded_types(&world.state).len(), 1);
 
-    for planned in world.state.rebalancing(&world.reports) {
+    for planned in spread::rebalancing(&world.state, &world.reports) {
         let instance = planned.instance;
         let to = planned.to;
         world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
         world.eventually("it has moved", 20_000, |world| {
-            assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
+            assert!(table::routes(&world.state).lookup(MAIN).unwrap().backends.len() >= 5);
             !world.state.instances().contains_key(&instance)
         });
     }
 
     assert_eq!(counts(&world), [2, 2, 1]);
-    assert_eq!(world.state.rebalancing(&world.reports), []);
-    assert_eq!(world.state.crowded_types(), []);
+    assert_eq!(spread::rebalancing(&world.state, &world.reports), []);
+    assert_eq!(spread::crowded_types(&world.state), []);
 }
 
 #[test]
@@ -58,7 +63,7 @@ fn an_instance_stays_if_its_replacement_does_not_start() {
     let target = world.deploy_ok(&hello(2));
     add_nodes(&mut world, &[2]);
     let before: Vec<_> = world.state.instances().keys().copied().collect();
-    let planned = world.state.rebalancing(&world.reports).remove(0);
+    let planned = spread::rebalancing(&world.state, &world.reports).remove(0);
     let instance = planned.instance;
     let to = planned.to;
     world.behaviours.insert((target.application, target.version), Behaviour::FailsToStart);
@@ -68,7 +73,7 @@ fn an_instance_stays_if_its_replacement_does_not_start() {
     let second = world.apply(&Command::MoveInstance(MoveInstance { instance: before[0], to }));
     assert!(second.unwrap_err().message.contains("starting or stopping"));
     world.eventually("the replacement is gone", 20_000, |world| world.state.instances().keys().eq(&before));
-    assert_eq!(world.state.move_progress(instance), MoveProgress::Staying);
+    assert_eq!(moving::move_progress(&world.state, instance), MoveProgress::Staying);
 }
 
 #[test]
@@ -83,9 +88,9 @@ fn exclusive_instances_never_move() {
     let moved = world.apply(&Command::MoveInstance(MoveInstance { instance, to: NodeId(2) }));
 
     assert!(moved.unwrap_err().message.contains("exclusive"));
-    assert_eq!(world.state.rebalancing(&world.reports), []);
-    assert_eq!(world.state.crowded_types(), []);
-    let problems = world.state.problems_of_instances(&world.reports);
+    assert_eq!(spread::rebalancing(&world.state, &world.reports), []);
+    assert_eq!(spread::crowded_types(&world.state), []);
+    let problems = problems_of_instances(&world.state, &world.reports);
     assert!(problems[0].contains("`pm restart "), "{problems:?}");
 }
 
@@ -96,7 +101,7 @@ fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
     spec.instance_types[0].limits.memory = Some(300_000_000);
     world.deploy_ok(&spec);
     let voters = BTreeSet::from([7, 8, 9].map(NodeId));
-    let lose = |world: &World| world.state.consequences_of_losing(NodeId(1), &world.reports, 3, &voters).unwrap();
+    let lose = |world: &World| consequences_of_losing(&world.state, NodeId(1), &world.reports, 3, &voters).unwrap();
     let alone = lose(&world);
     assert!(alone.stops[0].contains("the only router"), "{alone:?}");
     assert!(alone.stops[1].contains("no other node can run it"), "{alone:?}");
@@ -110,7 +115,7 @@ fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
 
     assert_eq!((loss.stops.len(), loss.suffers.len(), loss.moves.len()), (0, 1, 2), "{loss:?}");
     assert!(loss.short_of_memory[0].contains("lack 333 MiB"), "{loss:?}");
-    assert_eq!(world.state.rebalancing(&world.reports), [], "nothing fits there");
+    assert_eq!(spread::rebalancing(&world.state, &world.reports), [], "nothing fits there");
 }
 
 #[test]
@@ -124,8 +129,8 @@ fn instances_that_may_have_written_files_stay() {
         instance.usage = None;
     }
 
-    assert_eq!(world.state.rebalancing(&world.reports), []);
-    let problems = world.state.problems_of_instances(&world.reports);
+    assert_eq!(spread::rebalancing(&world.state, &world.reports), []);
+    let problems = problems_of_instances(&world.state, &world.reports);
     assert!(problems[0].contains("`pm keep "), "{problems:?}");
 }
 
@@ -144,10 +149,10 @@ fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
     world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
 
     world.eventually("it is replaced on a node that can be reached", 20_000, |world| {
-        let table = world.state.routes();
+        let table = table::routes(&world.state);
         let backends = &table.lookup(MAIN).unwrap().backends;
         assert!(backends.iter().any(|backend| world.state.instances()[&backend.instance].node != unreachable));
-        world.state.instances().len() == 1 && world.state.move_progress(instance) == MoveProgress::Moved
+        world.state.instances().len() == 1 && moving::move_progress(&world.state, instance) == MoveProgress::Moved
     });
 }
 
@@ -164,11 +169,11 @@ fn begin_rebalancing() -> (World, JobId) {
 
 /// One step of the cluster and of the leader's duty, in which no backend may be missing.
 fn rebalance(world: &mut World) {
-    if let Some(next) = world.state.continue_rebalancing(&world.reports) {
+    if let Some(next) = procedures::continue_rebalancing(&world.state, &world.reports) {
         world.apply(&Command::ContinueRebalancing(next)).unwrap();
     }
     world.step();
-    assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
+    assert!(table::routes(&world.state).lookup(MAIN).unwrap().backends.len() >= 5);
 }
 
 #[test]

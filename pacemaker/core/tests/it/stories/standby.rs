@@ -11,7 +11,12 @@ use pacemaker_core::action::Action;
 use pacemaker_core::command::{
     Act, Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication, UpgradeServer,
 };
-use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
+use pacemaker_core::data::only_copies::only_copies;
+use pacemaker_core::data::standbys::postgres::ReplicationStep;
+use pacemaker_views::data::problems_of_data;
+use pacemaker_views::data::standbys::postgres::decision::{self, ServerNodeReports, replication_step};
+use pacemaker_views::data::standbys::postgres::explain::problems_of_standbys;
+use pacemaker_views::nodes::shutdown;
 
 use super::lost_data::{SHOP, lead_for, name, shop};
 use super::nodes::{reconnect, silence};
@@ -97,22 +102,19 @@ impl Fixture {
             Some(status)
         };
 
-        let responses = self
-            .world
-            .state
-            .instructions(SERVER, &self.seen)
+        let responses = decision::instructions(&self.world.state, SERVER, &self.seen)
             .into_iter()
             .map(|instruction| (instruction.node, status(instruction.node)))
             .collect();
         self.seen.record(self.world.now, responses);
 
-        let command = self.world.state.replication_step(SERVER, &self.seen)?;
+        let command = replication_step(&self.world.state, SERVER, &self.seen)?;
         self.world.apply(&Command::StepReplication(command.clone())).unwrap();
         Some(command.step)
     }
 
     fn duty_of(&self, node: NodeId) -> Option<ServerDuty> {
-        let instructions = self.world.state.instructions(SERVER, &self.seen);
+        let instructions = decision::instructions(&self.world.state, SERVER, &self.seen);
         match instructions.into_iter().find(|instruction| instruction.node == node)?.request {
             SupervisorRequest::Instruct { role, .. } => role.map(|role| role.duty),
             SupervisorRequest::Renew { .. } | SupervisorRequest::Describe => None,
@@ -167,8 +169,8 @@ fn standby_that_was_dropped_is_never_promoted() {
 
     assert!(fixture.world.apply(&Command::StepReplication(outdated)).is_err());
     assert_eq!(fixture.data_node(), Some(fixture.primary));
-    assert!(fixture.world.state.problems_of_standbys()[0].contains("does not respond"));
-    assert_eq!(fixture.world.state.only_copies(fixture.primary).len(), 1);
+    assert!(problems_of_standbys(&fixture.world.state)[0].contains("does not respond"));
+    assert_eq!(only_copies(&fixture.world.state, fixture.primary).len(), 1);
 }
 
 #[test]
@@ -204,7 +206,7 @@ fn removing_the_machine_of_a_primary_loses_nothing_if_its_standby_is_in_sync() {
 
     assert_eq!(fixture.data_node(), Some(standby));
     assert_eq!(fixture.duty_of(standby), Some(ServerDuty::Alone(None)));
-    assert_eq!(fixture.world.state.problems_of_data(), [] as [&str; 0]);
+    assert_eq!(problems_of_data(&fixture.world.state), [] as [&str; 0]);
 }
 
 #[test]
@@ -254,12 +256,12 @@ fn shutdown_waits_only_until_primary_and_standby_have_switched() {
     let node = fixture.primary;
     fixture.world.apply(&Command::DrainForShutdown(DrainForShutdown { node })).unwrap();
     lead_for(&mut fixture.world, 60_000);
-    assert_eq!(fixture.world.state.movable_instances_on(node), 1);
+    assert_eq!(shutdown::movable_instances_on(&fixture.world.state, node), 1);
 
     fixture.round(&[(node, ServerStage::InSync), (standby, ServerStage::Streaming)]);
 
     assert_eq!(fixture.data_node(), Some(standby));
-    assert_eq!(fixture.world.state.movable_instances_on(node), 0);
+    assert_eq!(shutdown::movable_instances_on(&fixture.world.state, node), 0);
 }
 
 #[test]

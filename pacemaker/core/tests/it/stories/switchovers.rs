@@ -9,12 +9,14 @@ use pacemaker_core::command::{
     AbortJob, Command, DecideCrons, DrainNode, Outcome, PromoteVersion, RejectionCode, ReportCronRuns, Restart,
     Rollback, Scale, StartCronRun, StartVersion,
 };
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::crons::decision::{CronDecision, CronReport, CronResult};
+use pacemaker_views::instances::assignment;
+use pacemaker_views::routes::table;
 
 use crate::crons::world::cron;
 use crate::generators::{exclusive_type, instance_type, version_spec};
 use crate::world::{Behaviour, SETTINGS, World};
-use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::records::crons::{CronDecision, CronReport, CronResult};
 
 use super::{MAIN, current, hello, job_of, state_of, versions_in};
 
@@ -26,7 +28,7 @@ fn second_version_takes_over_and_the_first_stays_warm_for_the_watch_window() {
     let second = world.deploy_ok(&hello(2));
 
     assert_eq!(current(&world, first.application), Some(second.version));
-    assert_eq!(versions_in(world.state.routes().lookup(MAIN).unwrap()), [second.version.0]);
+    assert_eq!(versions_in(table::routes(&world.state).lookup(MAIN).unwrap()), [second.version.0]);
     assert_eq!(state_of(&world, first), VersionState::Running);
     world.run_for(SETTINGS.watch_window.0 / 2);
     assert_eq!(state_of(&world, first), VersionState::Running);
@@ -174,7 +176,7 @@ fn exclusive_type_stops_before_its_successor_starts_and_requests_are_held() {
     let (job, second) = world.deploy(&spec, Behaviour::Good, true).unwrap();
     while !world.job(job).state.is_final() {
         world.step();
-        let table = world.state.routes();
+        let table = table::routes(&world.state);
         let route = table.lookup(name).unwrap();
         was_held |= route.hold;
         assert_eq!(route.hold, route.backends.is_empty());
@@ -200,7 +202,7 @@ fn exclusive_type_that_fails_to_start_rolls_back_to_the_old_release() {
     assert_eq!(job.failure.unwrap().step, StepName::Promote);
     assert_eq!(current(&world, first.application), Some(first.version));
     world.eventually("the old one runs again", 10_000, |world| {
-        let table = world.state.routes();
+        let table = table::routes(&world.state);
         let route = table.lookup("one.single.default.cluster.test").unwrap();
         versions_in(route) == [first.version.0] && !route.hold
     });
@@ -327,13 +329,13 @@ fn restart_redeploys_the_current_release_and_rollback_skips_restarts() {
         assert!(job.steps.iter().all(|step| step.name != StepName::Prepare));
         let after = current(&world, application).unwrap();
         assert!(after > before);
-        let backends = world.state.routes().lookup(MAIN).unwrap().backends.len();
+        let backends = table::routes(&world.state).lookup(MAIN).unwrap().backends.len();
         assert_eq!(backends, 3, "it stays as it was scaled");
 
         let record = &world.state.applications()[&application];
         assert_eq!(record.previous, Some(first.version));
         let deployed = record.versions[&second.version].id;
-        let assignments = [1, 2].map(|node| world.state.assignment(NodeId(node), 1).unwrap());
+        let assignments = [1, 2].map(|node| assignment::assignment(&world.state, NodeId(node), 1).unwrap());
         let mut restarted = assignments
             .iter()
             .flat_map(|assignment| &assignment.instances)
@@ -364,14 +366,14 @@ fn restart_that_does_not_come_up_changes_nothing() {
     let mut world = World::new(62, 1);
     let target = world.deploy_ok(&hello(1));
     let application = target.application;
-    let routes = world.state.routes();
+    let routes = table::routes(&world.state);
     let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
 
     world.apply(&Command::AbortJob(AbortJob { job: job_of(&outcome) })).unwrap();
     world.run_for(20_000);
 
     assert_eq!(current(&world, application), Some(target.version));
-    assert_eq!(world.state.routes().lookup(MAIN), routes.lookup(MAIN));
+    assert_eq!(table::routes(&world.state).lookup(MAIN), routes.lookup(MAIN));
     assert_eq!(world.state.instances().len(), 1);
 }
 

@@ -12,6 +12,10 @@ use pacemaker_core::command::{Command, RecordIncidents, RegisterNode};
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::notifications::reminder;
+use pacemaker_views::packages::stored::is_referenced;
 
 use super::notifications::{record_alerts, subscribe, titles};
 use crate::generators::{instance_type, node, version_spec};
@@ -44,7 +48,7 @@ fn release_runs_only_on_the_architecture_of_its_toolchain() {
 
     world.deploy_ok(&spec);
 
-    let count = |node| world.state.assignment(NodeId(node), 1).unwrap().instances.len();
+    let count = |node| assignment::assignment(&world.state, NodeId(node), 1).unwrap().instances.len();
     assert_eq!([count(1), count(2)], [0, 2]);
 }
 
@@ -54,13 +58,13 @@ fn toolchain_is_stored_until_its_last_release_is_dropped() {
     let plain = version_spec("shop", vec![instance_type("web", 1)]);
     world.deploy_ok(&spec);
     world.deploy_ok(&plain);
-    assert!(world.state.is_referenced(&toolchain.package.digest));
+    assert!(is_referenced(&world.state, &toolchain.package.digest));
 
     for _ in 0..VERSIONS_PER_APPLICATION_MAX {
         world.deploy_ok(&plain);
     }
 
-    assert!(!world.state.is_referenced(&toolchain.package.digest));
+    assert!(!is_referenced(&world.state, &toolchain.package.digest));
 }
 
 /// A deployed release, and the report of a node that has found updates.
@@ -91,7 +95,7 @@ fn arrange_updates() -> (World, NodeReports) {
 fn everything_outdated_is_listed_with_its_command() {
     let (world, reports) = arrange_updates();
 
-    let rows = world.state.outdated(&reports, world.now);
+    let rows = outdated::outdated(&world.state, &reports, world.now);
 
     assert_eq!(rows.len(), 3);
     assert_eq!(rows[0].reason, "2 packages have security updates");
@@ -107,7 +111,7 @@ fn outdated_list_is_sent_at_most_weekly() {
 
     let counts = [1, 2, 7, 8].map(|day| {
         let now = world.now.after(Span::seconds(day * 24 * 3_600));
-        let present = Vec::from_iter(world.state.outdated_alert(&reports, now));
+        let present = Vec::from_iter(reminder::outdated_alert(&world.state, &reports, now));
         let record = RecordIncidents { present, over: Vec::new() };
         world.apply(&Command::RecordIncidents(record)).unwrap();
         record_alerts(&mut world);
@@ -125,7 +129,7 @@ fn old_recipe_is_listed_with_its_command() {
         Some(RecipeVersion { name: "gitea".parse().unwrap(), version: "1.0".to_owned(), supported_until: None });
     world.deploy_ok(&spec);
 
-    let rows = world.state.outdated(&NodeReports::default(), world.now);
+    let rows = outdated::outdated(&world.state, &NodeReports::default(), world.now);
 
     assert_eq!(rows[0].command, "pm install gitea --update --name code");
 }

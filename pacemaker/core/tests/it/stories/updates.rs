@@ -7,9 +7,14 @@ use common::manifest::runtime::IMAGE;
 use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES};
 use common::node::Role;
 use pacemaker_core::command::{AbortJob, AttachService, Command, Deploy, RegisterNode, Restart, Rollback};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::{Sealed, Value};
+use pacemaker_core::releases::change::settings_of_application;
+use pacemaker_views::definition::baseline;
+use pacemaker_views::instances::assignment;
+use pacemaker_views::routes::table;
 
 use super::data_jobs::record_loaded;
 use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
@@ -37,7 +42,7 @@ fn stopped_for_update(behaviour: Behaviour) -> (World, JobId) {
 /// The release and the type of each instance that should have a process.
 fn wanted_instances(world: &World) -> Vec<String> {
     let mut instances: Vec<String> = (1..=3)
-        .filter_map(|node| world.state.assignment(NodeId(node), 0))
+        .filter_map(|node| assignment::assignment(&world.state, NodeId(node), 0))
         .flat_map(|assignment| assignment.instances)
         .filter(|instance| instance.goal == common::instance::InstanceGoal::Running)
         .map(|instance| format!("{} {}", instance.subject.version, instance.instance_type))
@@ -47,7 +52,7 @@ fn wanted_instances(world: &World) -> Vec<String> {
 }
 
 fn holds_requests(world: &World) -> bool {
-    let table = world.state.routes();
+    let table = table::routes(&world.state);
     let route = table.lookup(MAIN).unwrap();
     route.hold && route.backends.is_empty()
 }
@@ -86,7 +91,7 @@ fn rollback_after_an_update_warns_about_the_data_and_names_its_set() {
     world.finish(job);
     let rollback = Command::Rollback(Rollback { application: SHOP });
 
-    let rehearsal = world.state.clone().rehearse(&[rollback], world.now, &world.reports);
+    let rehearsal = baseline::rehearse(world.state.clone(), &[rollback], world.now, &world.reports);
 
     let comparison = rehearsal.unwrap().comparison;
     let warning = comparison.iter().find(|effect| effect.needs_consent()).unwrap();
@@ -102,7 +107,7 @@ fn failed_update_restores_the_set_before_the_old_release_runs() {
 
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("goes back to set 1"), "{failure:?}");
-    assert!(world.state.pending_orders()[0].order.source().is_some());
+    assert!(backups::pending_orders(&world.state)[0].order.source().is_some());
     assert_eq!((wanted_instances(&world), holds_requests(&world)), (vec![], true));
     let versions = &world.state.applications()[&SHOP].versions;
     assert!(!versions.values().last().unwrap().is_released);
@@ -154,7 +159,7 @@ fn data_that_another_application_uses_does_not_go_back() {
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("stays stopped"), "{failure:?}");
     assert!(world.state.applications()[&SHOP].stopped.is_some());
-    let orders = world.state.pending_orders();
+    let orders = backups::pending_orders(&world.state);
     assert!(orders.iter().all(|due| due.order.source().is_none()));
 }
 
@@ -190,7 +195,7 @@ instances:
 
     let mut during_release = Vec::new();
     for _ in 0..1000 {
-        let assignment = world.state.assignment(NodeId(1), 0).unwrap();
+        let assignment = assignment::assignment(&world.state, NodeId(1), 0).unwrap();
         if assignment.builds.iter().any(|build| build.is_release_command) {
             during_release.push(wanted_instances(&world));
         }
@@ -215,7 +220,7 @@ fn update_without_a_backup_changes_nothing() {
 
         assert_ne!(world.job(job).state, JobState::Succeeded);
         assert_eq!(wanted_instances(&world), ["1 web", "1 worker"]);
-        let orders = world.state.pending_orders();
+        let orders = backups::pending_orders(&world.state);
         assert!(orders.iter().all(|due| due.order.source().is_none()));
     }
 }
@@ -252,7 +257,7 @@ fn generated_secret_outlives_a_failed_deployment_and_a_restart() {
     let job = deploy(&mut world, "02");
     world.finish(job);
 
-    let settings = world.state.applications()[&application].settings();
+    let settings = settings_of_application(&world.state.applications()[&application]);
     let expected = Value::Secret(Sealed("01".to_owned()));
     assert_eq!(Vec::from_iter(settings.all.values()), [&expected]);
 }

@@ -5,11 +5,13 @@ use common::manifest::service::POSTGRES;
 use common::time::Span;
 use common::toolchain::{Tool, ToolView};
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
-use pacemaker_core::data::UpgradeOutcome;
-
+use pacemaker_core::data::upgrades::{UpgradeOutcome, upgrade_of};
+use pacemaker_core::protection::marks::plan_mark;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::data::upgrades;
 
 use super::archives::base;
 use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
@@ -24,7 +26,7 @@ pub(super) fn upgrade(undo: bool) -> Command {
 }
 
 fn step(world: &World, outcome: UpgradeOutcome) -> Command {
-    let (_, upgrade) = world.state.upgrade_of(SERVER).unwrap();
+    let (_, upgrade) = upgrade_of(&world.state, SERVER).unwrap();
     Command::RecordUpgrade(RecordUpgrade { server: SERVER, order: upgrade.order, step: upgrade.step, outcome })
 }
 
@@ -88,7 +90,7 @@ fn old_data_is_kept_for_a_week_even_if_the_swap_was_not_reported() {
     assert!(server(&world).upgrade.is_none() && failure(&world).is_none());
     let expired = |days| {
         let then = world.now.after(Span::seconds(days * DAY));
-        world.state.expired_old_data(then).len()
+        upgrades::expired_old_data(&world.state, then).len()
     };
     assert_eq!([expired(6), expired(7)], [0, 1]);
 }
@@ -101,7 +103,7 @@ fn failed_upgrade_leaves_nothing_to_revert_to() {
     apply_step(&mut world, UpgradeOutcome::Serving(15));
 
     assert!(failure(&world).unwrap().ends_with("because no space"));
-    assert_eq!(world.state.expired_old_data(world.now).len(), 1);
+    assert_eq!(upgrades::expired_old_data(&world.state, world.now).len(), 1);
     let refusal = world.apply(&upgrade(true)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid);
 }
@@ -111,7 +113,7 @@ fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
     let mut world = world_at_switch_step();
     base(&mut world);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| world.state.plan_mark(SHOP, world.now);
+    let readiness = |world: &World| plan_mark(&world.state, SHOP, world.now);
     assert_ne!(readiness(&world).services, [(name(), None)].into());
 
     world.now = world.now.after(Span::seconds(1));
@@ -127,7 +129,7 @@ fn outdated_database_gets_the_command_for_its_service() {
     let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
     let mut tool = ToolView { name: postgres.name.to_owned(), version: "18.1".to_owned(), ..ToolView::default() };
 
-    world.state.assess_tool(SERVER, &mut tool, world.now);
+    outdated::assess_tool(&world.state, SERVER, &mut tool, world.now);
 
     let owner = &world.state.applications()[&SHOP].name;
     let command = format!("pm service upgrade {owner} {}", name());

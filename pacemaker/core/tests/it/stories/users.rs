@@ -13,12 +13,18 @@ use pacemaker_core::command::{
     ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn, RejectionCode,
     RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
-use pacemaker_core::users::{Claims, Grantee, Proof};
+use pacemaker_core::lookups::scopes;
+use pacemaker_core::records::settings::{Sealed, Value};
+use pacemaker_core::records::users::{Author, Grant, Scope, SecondFactor};
+use pacemaker_core::users::accounts::Grantee;
+use pacemaker_core::users::sessions::{Claims, Proof};
+use pacemaker_core::users::{holder, rights};
+use pacemaker_views::users::changes;
+use pacemaker_views::users::tokens::access_tokens;
+use pacemaker_views::workspaces;
 
 use crate::generators::{instance_type, version_spec};
 use crate::world::World;
-use pacemaker_core::records::settings::{Sealed, Value};
-use pacemaker_core::records::users::{Author, Grant, Scope, SecondFactor};
 
 fn token(name: &str, role: UserRole, scope: Scope) -> Command {
     Command::CreateToken(CreateToken {
@@ -44,7 +50,7 @@ fn last_administrator_token_cannot_be_revoked() {
         let create = token(name, UserRole::Admin, Scope::Cluster);
         world.apply(&create).unwrap();
     }
-    let tokens = world.state.access_tokens().tokens;
+    let tokens = access_tokens(&world.state).tokens;
 
     world.apply(&revoke(tokens[1].id)).unwrap();
     let refused = world.apply(&revoke(tokens[0].id)).unwrap_err();
@@ -75,10 +81,9 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
     world.apply(&authored_by("laura", "3", token("ina", UserRole::Viewer, Scope::Cluster))).unwrap();
 
     let audit_lines = |role: UserRole, scope: Scope| {
-        let can_see = |state: &pacemaker_core::State, needed, location| role >= needed && state.covers(scope, location);
-        world
-            .state
-            .changes(ChangeFilter::default(), 10, can_see)
+        let can_see =
+            |state: &pacemaker_core::State, needed, location| role >= needed && scopes::covers(state, scope, location);
+        changes::changes(&world.state, ChangeFilter::default(), 10, can_see)
             .into_iter()
             .map(|change| {
                 let name = change.application.unwrap_or_default();
@@ -106,7 +111,7 @@ fn audit_entry_names_the_application_that_it_created() {
 
     let application = *world.state.applications().keys().next().unwrap();
     let filter = ChangeFilter { application: Some(application), ..ChangeFilter::default() };
-    let changes = world.state.changes(filter, 10, |_, _, _| true);
+    let changes = changes::changes(&world.state, filter, 10, |_, _, _| true);
     let names: Vec<_> = changes.iter().map(|change| change.application.as_deref()).collect();
     assert_eq!(names, [Some("shpo")]);
 }
@@ -160,8 +165,8 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     // A token never has more rights than its owner, even if the owner loses rights later.
     let ci = Digest::of(b"ci");
     let allows = |world: &World, role| {
-        let rights = world.state.holder(ci.as_str()).unwrap().rights;
-        world.state.allows(&rights, role, Scope::Cluster)
+        let rights = holder::holder(&world.state, ci.as_str()).unwrap().rights;
+        rights::allows(&world.state, &rights, role, Scope::Cluster)
     };
     assert!(allows(&world, UserRole::Developer) && !allows(&world, UserRole::Operator));
 
@@ -177,7 +182,7 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     world.apply(&remove).unwrap();
     for secret in ["one", "two", "ci"] {
         let hash = Digest::of(secret.as_bytes());
-        assert_eq!(world.state.holder(hash.as_str()), None, "{secret}");
+        assert_eq!(holder::holder(&world.state, hash.as_str()), None, "{secret}");
     }
 }
 
@@ -196,7 +201,7 @@ fn with_second_factor() -> World {
     world.apply(&second).unwrap();
     world.apply(&invite("ada", None)).unwrap();
 
-    let holder = world.state.holder(Digest::of(b"one").as_str()).unwrap();
+    let holder = holder::holder(&world.state, Digest::of(b"one").as_str()).unwrap();
     let set = Command::SetSecondFactor(SetSecondFactor {
         person: "ada".parse().unwrap(),
         password: Secret::new("hash".to_owned()),
@@ -232,7 +237,7 @@ fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
     let mut world = with_second_factor();
     let accept = log_in("ada", "three", invited("ada"), Some("new hash"));
 
-    let is_valid = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    let is_valid = |secret: &[u8]| holder::holder(&world.state, Digest::of(secret).as_str()).is_some();
     assert!(is_valid(b"one") && !is_valid(b"two"));
     assert!(world.apply(&accept).is_err());
 
@@ -252,7 +257,7 @@ fn changing_the_password_ends_existing_sessions() {
     let second = log_in("ada", "two", password("hash"), Some("new hash"));
     world.apply(&second).unwrap();
 
-    let is_valid = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    let is_valid = |secret: &[u8]| holder::holder(&world.state, Digest::of(secret).as_str()).is_some();
     assert!(!is_valid(b"one") && is_valid(b"two"));
     let old = log_in("ada", "three", password("hash"), None);
     assert_eq!(world.apply(&old).unwrap_err().code, RejectionCode::LoginRefused);
@@ -301,7 +306,7 @@ fn last_administrator_cannot_be_removed() {
     let mut world = World::new(1, 1);
     world.apply(&token("first", UserRole::Admin, Scope::Cluster)).unwrap();
     world.apply(&invite("ada", Some(Grant::ALL))).unwrap();
-    let tokens = world.state.access_tokens().tokens;
+    let tokens = access_tokens(&world.state).tokens;
     let revoke = Command::RevokeToken(RevokeToken { token: tokens[0].id });
     // An invited administrator does not count, because they may never log in.
     assert_eq!(world.apply(&revoke).unwrap_err().code, RejectionCode::Busy);
@@ -349,7 +354,7 @@ fn workspace_cannot_exceed_its_limits() {
 
     // A new version replaces its predecessor, so its instances are not counted on top.
     world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2)]));
-    assert_eq!(world.state.used_in(&workspace).unwrap().instances, Some(2));
+    assert_eq!(workspaces::used_in(&world.state, &workspace).unwrap().instances, Some(2));
 }
 
 #[test]

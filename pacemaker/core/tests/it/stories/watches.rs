@@ -10,6 +10,7 @@ use common::time::Span;
 use pacemaker_core::command::{Command, RecordFetch, RecordLook};
 use pacemaker_core::records::repositories::{BRANCH, Watch};
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::repositories::connection;
 
 use super::hello;
 use super::notifications::{record_alerts, subscribe, titles};
@@ -25,7 +26,7 @@ fn look(world: &mut World, application: ApplicationId, began: Generation) -> Opt
     let outcome = Ok(("c0ffee".to_owned(), Verdict::Deploy));
     let look = RecordLook { application, began, forge: None, outcome, findings: None };
     world.apply(&Command::RecordLook(look)).unwrap();
-    let wanted = &world.state.repository(application).unwrap().wanted;
+    let wanted = &connection::repository(&world.state, application).unwrap().wanted;
     wanted.get(&BRANCH).map(|fetch| fetch.asked)
 }
 

@@ -6,6 +6,7 @@ use common::job::JobState;
 use common::time::Span;
 use pacemaker_core::command::{AbortJob, Command, PromoteVersion, Scale, WeighVersion};
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::routes::table;
 
 use super::workers::{wait_for_only_workers_of, with_worker};
 use super::{job_of, state_of};
@@ -31,7 +32,7 @@ fn complete(world: &mut World, command: &Command) {
 }
 
 fn has_weight(world: &World) -> bool {
-    world.state.routes().routes.values().any(|route| route.weighted.is_some())
+    table::routes(&world.state).routes.values().any(|route| route.weighted.is_some())
 }
 
 #[test]
@@ -91,9 +92,7 @@ fn a_release_with_a_weight_is_scaled_with_the_current_one() {
     world.apply(&Command::Scale(Scale { application: second.application, quantities })).unwrap();
 
     world.eventually("the release has three backends", 5_000, |world| {
-        world
-            .state
-            .routes()
+        table::routes(&world.state)
             .routes
             .into_values()
             .filter_map(|route| route.weighted)

@@ -6,10 +6,10 @@ use common::instance::InstanceState;
 use common::job::JobState;
 use common::time::Span;
 use pacemaker_core::command::{Command, RejectionCode, Restart, Rollback, StartVersion, StopVersion};
+use pacemaker_core::records::applications::VersionTarget;
 
 use crate::generators::{instance_type, standalone_type, version_spec};
 use crate::world::{Behaviour, SETTINGS, World};
-use pacemaker_core::records::applications::VersionTarget;
 
 use super::{current, job_of};
 

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{Generation, NodeId, RunId};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome, ReportCronRuns};
-use pacemaker_core::crons::CronPlanner;
+use pacemaker_core::crons::reports;
+use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
+use pacemaker_views::crons::calls::{self, cron_call};
+use pacemaker_views::crons::planner::CronPlanner;
 
 use super::World;
 use crate::random::Random;
-use pacemaker_core::records::crons::{CronGrant, CronReport, CronResult};
 
 /// How far the wall clock is ahead of the world's clock. With this offset, a cron that runs every minute has a slot
 /// five seconds after the start, while faults are injected, and no slot while the cluster heals.
@@ -52,7 +54,7 @@ impl World {
     fn elect_for_crons(&mut self) {
         self.crons.planner = CronPlanner::default();
         self.crons.rested = None;
-        let has_running = self.state.cron_runs_of(NodeId(1)).next().is_some();
+        let has_running = reports::cron_runs_of(&self.state, NodeId(1)).next().is_some();
         if has_running && self.crons.random.one_in(2) {
             self.crons.in_flight.clear();
             self.apply(&Command::AbandonCronRuns(AbandonCronRuns { runner: NodeId(1) })).unwrap();
@@ -90,7 +92,7 @@ impl World {
     }
 
     fn call(&mut self, grant: CronGrant) {
-        let call = self.state.cron_call(grant, NodeId(1)).unwrap();
+        let call = cron_call(&self.state, grant, NodeId(1)).unwrap();
         if call.attempt == 1 {
             let slot = (call.application, call.cron.to_string(), call.scheduled);
             let count = self.crons.fired.entry(slot).or_default();
@@ -98,7 +100,7 @@ impl World {
             assert_eq!(*count, 1, "{call:?}");
         }
 
-        for target in self.state.cron_targets(call.application, &call.cron) {
+        for target in calls::cron_targets(&self.state, call.application, &call.cron) {
             let instance = &self.state.instances()[&target.instance];
             let application = &self.state.applications()[&call.application];
             assert_eq!(Some(instance.version), application.current);
@@ -115,8 +117,9 @@ impl World {
             && ends <= self.now
         {
             self.crons.in_flight.pop_first();
-            let call = self.state.cron_call(CronGrant { run, attempt }, NodeId(1));
-            let is_served = call.is_some_and(|call| !self.state.cron_targets(call.application, &call.cron).is_empty());
+            let call = cron_call(&self.state, CronGrant { run, attempt }, NodeId(1));
+            let is_served =
+                call.is_some_and(|call| !calls::cron_targets(&self.state, call.application, &call.cron).is_empty());
             reports.push(CronReport {
                 run,
                 attempt,

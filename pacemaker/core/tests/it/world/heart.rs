@@ -9,6 +9,7 @@ use common::id::{Generation, InstanceId, JobId, NodeId};
 use common::instance::{Failure, FailureCode, InstanceGoal, InstanceState};
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
+use pacemaker_views::instances::assignment;
 
 use super::{SETTINGS, STEP, World};
 
@@ -214,7 +215,7 @@ impl World {
             return;
         }
 
-        let assignment = self.state.assignment(heart.node, 1).unwrap();
+        let assignment = assignment::assignment(&self.state, heart.node, 1).unwrap();
         let wanted: BTreeMap<InstanceId, &AssignedInstance> =
             assignment.instances.iter().map(|assigned| (assigned.id, assigned)).collect();
         for (id, process) in &mut heart.processes {

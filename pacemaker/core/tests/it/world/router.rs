@@ -9,6 +9,7 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::routing_table::{Backend, RoutingTable};
 use common::time::{Span, Timestamp};
+use pacemaker_views::routes::table;
 
 use super::{SETTINGS, World};
 
@@ -123,7 +124,7 @@ impl World {
         }
 
         if self.state.routes_generation() > router.table.generation {
-            router.table = self.state.routes();
+            router.table = table::routes(&self.state);
         }
         if !is_silent {
             router.is_excused = false;

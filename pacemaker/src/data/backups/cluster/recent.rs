@@ -5,6 +5,7 @@ use std::time::Duration;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordRecentBackup};
+use pacemaker_views::data::backups::cluster;
 
 use super::schedule::{BackupCheck, ScheduledBackups};
 use crate::data::TRIES;
@@ -28,13 +29,13 @@ impl Duty for BackupsAfterChanges {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<((), u32)> {
-        if state.unsaved_change(wall_clock()).is_some() { vec![((), 0)] } else { Vec::new() }
+        if cluster::unsaved_change(state, wall_clock()).is_some() { vec![((), 0)] } else { Vec::new() }
     }
 
     async fn attempt(&self, failures: &mut u32) -> AttemptOutcome {
         host::delay(DELAY).await;
         let runner = &self.0.runner;
-        let Some(change) = runner.context.read(|state| state.unsaved_change(wall_clock())) else {
+        let Some(change) = runner.context.read(|state| cluster::unsaved_change(state, wall_clock())) else {
             return AttemptOutcome::Done;
         };
 

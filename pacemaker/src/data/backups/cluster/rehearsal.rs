@@ -8,6 +8,10 @@ use common::id::ServiceName;
 use common::manifest::service::{ATTACHED, PARAMETERS};
 use common::time::Timestamp;
 use futures_util::TryStreamExt as _;
+use pacemaker_core::data::backups::buckets::known_objects;
+use pacemaker_core::lookups::backups;
+use pacemaker_core::lookups::copies::copies_of;
+use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
@@ -91,7 +95,7 @@ impl OpenedBackup<'_> {
         let mut later_backups = Vec::new();
         // A failed listing is ignored: a restore also does without later backups if its key may not list the bucket.
         if let Some(bucket) = state.buckets().current {
-            let listed = self.store(bucket)?.unknown_objects(&state.cluster_id(), || state.known_objects()).await;
+            let listed = self.store(bucket)?.unknown_objects(&state.cluster_id(), || known_objects(state)).await;
             later_backups.extend(listed.into_iter().flatten());
         }
         later_backups.retain(|object| object.may_follow(self.backup.created_at()));
@@ -132,8 +136,7 @@ impl OpenedBackup<'_> {
         let state = self.backup.state.state();
         let backups = application.backups.get(service);
 
-        let numbers: Vec<u64> = state
-            .copies_of(application, service)
+        let numbers: Vec<u64> = copies_of(state, application, service)
             .iter()
             .filter(|copy| copy.is_proven != Some(false))
             .filter_map(|copy| copy.backup)
@@ -156,7 +159,7 @@ impl OpenedBackup<'_> {
             sources.push(Source { name: "the archive".to_owned(), at, data: SourceData::Files(chain.files) });
         }
 
-        if let (Some(workspace), Some(name)) = state.scope_names(Scope::Application(application.id))
+        if let (Some(workspace), Some(name)) = scope_names(state, Scope::Application(application.id))
             && let Some(bucket) = state.buckets().current
         {
             let objects =
@@ -182,7 +185,7 @@ impl OpenedBackup<'_> {
             name: service.clone(),
             source: None,
             at: None,
-            can_have_backups: self.backup.state.state().can_back_up(application.id, service),
+            can_have_backups: backups::can_back_up(self.backup.state.state(), application.id, service),
             lost: Vec::new(),
         };
 

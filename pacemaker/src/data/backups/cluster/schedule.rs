@@ -15,7 +15,9 @@ use futures_util::StreamExt as _;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{BackUpSet, Command, RecordClusterBackup};
+use pacemaker_core::data::backups;
 use pacemaker_core::records::cluster::ClusterBackup;
+use pacemaker_views::data::backups::cluster::{due_before_cluster_backup, is_cluster_backup_due};
 
 use super::fetch::{OpenedBackup, packages_of, read_archive};
 use super::read::BackupError;
@@ -55,7 +57,7 @@ impl Duty for ScheduledBackups {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        if state.is_cluster_backup_due(wall_clock()) { vec![((), ())] } else { Vec::new() }
+        if is_cluster_backup_due(state, wall_clock()) { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
@@ -97,14 +99,14 @@ impl ScheduledBackups {
     /// Backs up the services that are due. The check afterwards reports the services that have no backup.
     async fn back_up_services(&self) {
         let replica = &self.writer.replica;
-        let due = replica.read(|state| state.due_before_cluster_backup(replica.now()));
+        let due = replica.read(|state| due_before_cluster_backup(state, replica.now()));
         for application in &due {
             let set = BackUpSet { application: *application, is_for_cluster: true };
             self.runner.propose_or_log(Command::BackUpSet(set)).await;
         }
 
         let have_ended = |state: &State| {
-            let is_waiting = state.pending_orders().into_iter().any(|wanted| {
+            let is_waiting = backups::pending_orders(state).into_iter().any(|wanted| {
                 wanted.order.set.is_some_and(|set| set.is_for_cluster) && due.contains(&wanted.application)
             });
             (!is_waiting).then_some(())

@@ -4,10 +4,9 @@
 
 use common::id::Generation;
 use common::protocol::Feature;
-use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::INTERVAL_MIN;
+use crate::data::backups::buckets;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::ClusterBackup;
@@ -37,9 +36,10 @@ impl LogCommand for RecordRecentBackup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let is_new = match &self.result {
-            Ok(backup) => change
-                .state
-                .record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() }),
+            Ok(backup) => buckets::record_object(
+                change.state,
+                &BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() },
+            ),
             Err(_) => false,
         };
 
@@ -58,28 +58,5 @@ impl LogCommand for RecordRecentBackup {
         }
 
         Ok(Outcome::Done)
-    }
-}
-
-impl State {
-    /// The last change, if the cluster has scheduled backups and its bucket lacks that change.
-    ///
-    /// Whatever users change is in the audit log, and whatever takes effect later is a step of a job.
-    pub fn unsaved_change(&self, now: Timestamp) -> Option<Generation> {
-        let backups = &self.cluster_backups;
-        // Without a schedule, changes are not backed up.
-        backups.every?;
-        let last = backups.kept.last()?;
-
-        // A restored cluster waits for its first backup, which follows when the restores of its data have ended.
-        let is_restoring = backups.paused_until.is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
-        if is_restoring || self.buckets.current != Some(last.bucket) || !self.supports(Feature::RecentClusterBackups) {
-            return None;
-        }
-
-        let job_changes = self.jobs.values().map(|record| record.generation);
-        let last_change = job_changes.chain(self.changes.back().map(|change| change.index)).max()?;
-        let is_unsaved = backups.recent.as_ref().is_none_or(|recent| recent.saved < last_change);
-        is_unsaved.then_some(last_change)
     }
 }

@@ -3,6 +3,8 @@
 use common::id::ApplicationId;
 use common::protocol::ProtocolVersion;
 use pacemaker_core::command::{AddCron, AdoptProtocol, Command, RejectionCode, RemoveCron};
+use pacemaker_core::invariants::crons::active_cron_runs;
+use pacemaker_views::crons::views;
 
 use crate::crons::world::{CronWorld, MINUTE, SECOND, START, cron, with_crons};
 
@@ -38,7 +40,7 @@ fn added_cron_runs_across_deployments_until_it_is_removed() {
 
     let first = START + 30 * SECOND;
     assert_eq!(world.called_slots("tick"), [first, first + MINUTE]);
-    assert_eq!(world.state.crons(application, world.wall()), Some(vec![]));
+    assert_eq!(views::crons(&world.state, application, world.wall()), Some(vec![]));
 }
 
 #[test]
@@ -80,5 +82,5 @@ fn run_in_progress_finishes_after_its_cron_is_removed() {
     world.run_for(2 * MINUTE);
 
     assert_eq!(world.called_slots("tick").len(), 1);
-    assert_eq!(world.state.active_cron_runs(), 0);
+    assert_eq!(active_cron_runs(&world.state), 0);
 }

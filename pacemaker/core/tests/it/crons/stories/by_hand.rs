@@ -3,9 +3,10 @@
 use common::api::CronRunState;
 use common::time::Timestamp;
 use pacemaker_core::command::{Outcome, RejectionCode};
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_views::crons::views::cron_run_view;
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::RunPhase;
 
 #[test]
 fn manual_run_starts_immediately_and_respects_the_overlap_policy() {
@@ -16,7 +17,7 @@ fn manual_run_starts_immediately_and_respects_the_overlap_policy() {
     let Ok(Outcome::CronRun(run)) = world.start_run(application, "tick") else {
         panic!("a run");
     };
-    let view = world.state.cron_run_view(run).unwrap();
+    let view = cron_run_view(&world.state, run).unwrap();
     assert_eq!(view.state, CronRunState::Waiting);
 
     world.run_for(SECOND);

@@ -2,9 +2,10 @@
 
 use common::application::Overlap;
 use pacemaker_core::limits::CRON_RUNNING_PER_APPLICATION;
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_core::records::crons::decision::SkipReason;
 
 use crate::crons::world::{Call, CronWorld, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::{RunPhase, SkipReason};
 
 #[test]
 fn concurrent_cron_requests_are_limited_per_application() {

@@ -2,9 +2,11 @@
 
 use common::time::Span;
 use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
+use pacemaker_views::crons::calls::cron_call;
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::{CronGrant, CronReport, CronResult, RunPhase};
 
 #[test]
 fn next_leader_fires_a_slot_that_the_dead_leader_had_not_recorded() {
@@ -109,10 +111,10 @@ fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
 
     let run = world.runs(application, "tick")[0].clone();
     assert_eq!((run.phase, run.attempts), (RunPhase::Running, 2));
-    assert_eq!(world.state.cron_call(grants[0], deposed), None);
+    assert_eq!(cron_call(&world.state, grants[0], deposed), None);
     let current = CronGrant { run: run.id, attempt: 2 };
-    assert_eq!(world.state.cron_call(current, deposed), None);
-    assert!(world.state.cron_call(current, world.leader).is_some());
+    assert_eq!(cron_call(&world.state, current, deposed), None);
+    assert!(cron_call(&world.state, current, world.leader).is_some());
 
     let reports = [1, 2].map(|attempt| CronReport {
         run: run.id,

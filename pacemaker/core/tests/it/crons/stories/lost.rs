@@ -4,9 +4,10 @@ use common::application::Overlap;
 use common::id::NodeId;
 use common::time::Span;
 use pacemaker_core::command::{Command, Outcome, RejectionCode, ReportCronRuns};
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_core::records::crons::decision::{CronReport, CronResult, SkipReason};
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, cron, with_crons};
-use pacemaker_core::records::crons::{CronReport, CronResult, RunPhase, SkipReason};
 
 #[test]
 fn lost_request_blocks_the_next_run_until_it_must_have_ended() {

@@ -2,9 +2,11 @@
 
 use common::application::Overlap;
 use common::time::{Span, Timestamp};
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_core::records::crons::decision::SkipReason;
+use pacemaker_views::crons::views::cron_run;
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::{RunPhase, SkipReason};
 
 #[test]
 fn forbidden_overlap_skips_slots_in_one_record() {
@@ -38,7 +40,7 @@ fn overlap_allow_runs_concurrently_and_overlap_replace_ends_the_old_run() {
     let replaced = world.phases(application, "replace");
     assert_eq!(replaced, [RunPhase::Replaced, RunPhase::Running]);
     let first = world.runs(application, "replace")[0].clone();
-    assert!(!world.state.cron_run(first.id).unwrap().is_running(1));
+    assert!(!cron_run(&world.state, first.id).unwrap().is_running(1));
     assert!(first.words.contains("replaced"), "{first:?}");
 }
 

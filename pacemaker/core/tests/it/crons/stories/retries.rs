@@ -2,6 +2,8 @@
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, cron, with_crons};
 use pacemaker_core::records::crons::RunPhase;
+use pacemaker_views::applications::view::application_view;
+use pacemaker_views::crons::views::failing_crons;
 
 #[test]
 fn failed_attempts_are_retried_with_exponential_backoff() {
@@ -28,21 +30,21 @@ fn cron_that_fails_three_times_in_a_row_is_shown_until_it_succeeds() {
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
     world.fails_one_in = 1;
     world.run_for(2 * MINUTE);
-    assert_eq!(world.state.failing_crons(), []);
+    assert_eq!(failing_crons(&world.state), []);
 
     world.run_for(MINUTE);
 
-    let failing = world.state.failing_crons();
+    let failing = failing_crons(&world.state);
     assert_eq!(failing.len(), 1);
     assert_eq!(failing[0].0, application);
     assert_eq!(failing[0].1.cron, "web/tick");
     assert_eq!(failing[0].1.failures, 3);
-    let view = world.state.application_view(application, common::public_url::RouterPorts::plain(80)).unwrap();
+    let view = application_view(&world.state, application, common::public_url::RouterPorts::plain(80)).unwrap();
     assert_eq!(view.failing_crons, [failing[0].1.clone()]);
 
     world.fails_one_in = 0;
     world.run_for(MINUTE);
-    assert_eq!(world.state.failing_crons(), []);
+    assert_eq!(failing_crons(&world.state), []);
 }
 
 #[test]

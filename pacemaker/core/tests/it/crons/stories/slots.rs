@@ -3,9 +3,11 @@
 use common::application::MissedPolicy;
 use common::time::Timestamp;
 use pacemaker_core::limits::CRON_RUNS_KEPT;
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_views::crons::views::{self, cron_runs, find_crons};
+use pacemaker_views::notifications::alerts;
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, key, with_crons};
-use pacemaker_core::records::crons::RunPhase;
 
 #[test]
 fn cron_fires_at_every_slot_after_its_release_becomes_current() {
@@ -18,7 +20,7 @@ fn cron_fires_at_every_slot_after_its_release_becomes_current() {
     assert_eq!(world.called_slots("tick"), [first, first + MINUTE, first + 2 * MINUTE]);
     assert!(world.calls.iter().all(|call| call.sent == call.scheduled));
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded; 3]);
-    let crons = world.state.crons(application, world.wall()).unwrap();
+    let crons = views::crons(&world.state, application, world.wall()).unwrap();
     assert_eq!(crons[0].next, Some(Timestamp(first + 3 * MINUTE)));
     assert_eq!(crons[0].last.as_ref().unwrap().attempts, 1);
 }
@@ -95,13 +97,13 @@ fn history_of_a_cron_is_bounded_and_paged() {
 
     assert_eq!(world.runs(application, "tick").len(), CRON_RUNS_KEPT);
     let tick = key("tick");
-    let page = world.state.cron_runs(application, Some(&tick), None, 20);
-    let next_page = world.state.cron_runs(application, Some(&tick), Some(page[19].id), 100);
+    let page = cron_runs(&world.state, application, Some(&tick), None, 20);
+    let next_page = cron_runs(&world.state, application, Some(&tick), Some(page[19].id), 100);
     assert_eq!((page.len(), next_page.len()), (20, 30));
     assert!(page.iter().chain(&next_page).is_sorted_by(|newer, older| newer.id > older.id));
-    let all_runs = world.state.cron_runs(application, None, None, 100);
+    let all_runs = cron_runs(&world.state, application, None, None, 100);
     assert_eq!(all_runs.len(), 53);
-    assert_eq!(world.state.find_crons(application, "tick"), [tick]);
+    assert_eq!(find_crons(&world.state, application, "tick"), [tick]);
 }
 
 #[test]
@@ -109,7 +111,9 @@ fn a_missed_cron_is_an_alert_until_a_run_has_succeeded() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "*/10 * * * *")]));
     let is_reported = |world: &CronWorld| {
-        world.state.alerts(world.wall()).into_iter().any(|alert| alert.notification.title.ends_with("was missed"))
+        alerts::alerts(&world.state, world.wall())
+            .into_iter()
+            .any(|alert| alert.notification.title.ends_with("was missed"))
     };
     world.run_for(MINUTE);
     world.sleep_for(3 * HOUR);
@@ -134,6 +138,6 @@ fn alert_quotes_the_name_of_a_cron_for_the_shell() {
     world.kill_leader();
     world.run_for(MINUTE);
 
-    let alerts = world.state.alerts(world.wall());
+    let alerts = alerts::alerts(&world.state, world.wall());
     assert!(alerts.into_iter().any(|alert| alert.notification.text.contains("/a b'` shows")));
 }

@@ -1,9 +1,10 @@
 //! What a deployment does to the crons of the version before it.
 
 use pacemaker_core::command::{Command, DeleteApplication, Deploy};
+use pacemaker_core::records::crons::RunPhase;
+use pacemaker_views::crons::views;
 
 use crate::crons::world::{CronWorld, HOUR, MINUTE, SECOND, START, cron, with_crons};
-use pacemaker_core::records::crons::RunPhase;
 
 #[test]
 fn new_slots_go_to_the_new_release_and_none_is_lost_in_the_switch() {
@@ -23,7 +24,7 @@ fn new_slots_go_to_the_new_release_and_none_is_lost_in_the_switch() {
     assert_eq!(world.called_slots("new"), [first + MINUTE]);
     assert_eq!(world.called_slots("old"), Vec::<u64>::new());
     let names: Vec<String> =
-        world.state.crons(application, world.wall()).unwrap().iter().map(common::api::CronView::key).collect();
+        views::crons(&world.state, application, world.wall()).unwrap().iter().map(common::api::CronView::key).collect();
     assert_eq!(names, ["web/new", "web/tick"]);
 }
 
@@ -131,5 +132,5 @@ fn crons_of_a_deleted_application_stop_firing_and_are_removed() {
     world.run_for(5 * MINUTE);
 
     assert_eq!(world.called_slots("tick").len(), 1);
-    assert!(world.state.crons(application, world.wall()).is_none());
+    assert!(views::crons(&world.state, application, world.wall()).is_none());
 }

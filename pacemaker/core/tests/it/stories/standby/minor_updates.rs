@@ -6,9 +6,13 @@ use common::instance::InstanceGoal;
 use common::replication::ServerStage;
 use common::toolchain::{Tool, ToolView};
 use pacemaker_core::command::RejectionCode;
-use pacemaker_core::data::UpgradeOutcome;
-use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
+use pacemaker_core::data::standbys::postgres::ReplicationStep;
+use pacemaker_core::data::upgrades::{UpgradeOutcome, rolling};
 use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_views::cluster::outdated;
+use pacemaker_views::data::standbys::postgres::decision::ServerNodeReports;
+use pacemaker_views::data::upgrades;
+use pacemaker_views::instances::assignment;
 
 use super::{Fixture, SERVER};
 use crate::stories::lost_data::{lead_for, record_outcome};
@@ -23,13 +27,13 @@ impl Fixture {
         record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
         apply_step(world, UpgradeOutcome::Done);
         lead_for(world, 5_000);
-        let outcome = world.state.outcome_of_fetch(SERVER).unwrap();
+        let outcome = upgrades::outcome_of_fetch(&world.state, SERVER).unwrap();
         apply_step(world, outcome);
     }
 
     /// A round in which the standby streams, and the primary is at this stage.
     fn streaming_round(&mut self, stage: ServerStage) -> Option<ReplicationStep> {
-        let standby = self.world.state.standby_node(SERVER);
+        let standby = rolling::standby_node(&self.world.state, SERVER);
         let Some((primary, standby)) = self.data_node().zip(standby) else {
             panic!("the database has no standby");
         };
@@ -48,7 +52,7 @@ impl Fixture {
 
     /// The only server on a node, which must be running.
     fn running_on(&self, node: NodeId) -> AssignedInstance {
-        let mut servers = self.world.state.assignment(node, 1).unwrap().instances;
+        let mut servers = assignment::assignment(&self.world.state, node, 1).unwrap().instances;
         servers.retain(|instance| instance.is_server);
         assert_eq!(servers.len(), 1);
         assert_eq!(servers[0].goal, InstanceGoal::Running);
@@ -122,7 +126,7 @@ fn command_for_an_ended_version_removes_the_standby_and_adds_it_again() {
     let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
     let mut tool = ToolView { name: postgres.name.to_owned(), version: "9.6".to_owned(), ..ToolView::default() };
 
-    world.state.assess_tool(SERVER, &mut tool, world.now);
+    outdated::assess_tool(&world.state, SERVER, &mut tool, world.now);
 
     let command = tool.upgrade_command.unwrap();
     let steps: Vec<_> = command.split(" && ").collect();

@@ -12,10 +12,13 @@ use common::job::JobState;
 use common::repository::{FetchError, Fetched, ForgeAction, ForgeResult};
 use common::revision::Revision;
 use common::time::Span;
-use pacemaker_core::applications::FinishedLook;
 use pacemaker_core::command::{Command, Deploy, RecordFetch, RenewRepositoryKeys, Rollback, WantFetch};
 use pacemaker_core::records::repositories::{BRANCH, Watch};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_core::repositories::connection;
+use pacemaker_views::repositories::connection::due_fetches;
+use pacemaker_views::repositories::held::held_commit;
+use pacemaker_views::repositories::watch::{FinishedLook, action_of, judge_look};
 use serde_json::json;
 
 use crate::stories::notified_endings::connect;
@@ -133,7 +136,7 @@ impl Project {
     }
 
     fn cause(&self) -> Option<HoldCause> {
-        Some(self.world.state.held_commit(self.application)?.cause)
+        Some(held_commit(&self.world.state, self.application)?.cause)
     }
 
     fn want_fetch(&mut self, forge: Option<Forge>) {
@@ -161,7 +164,7 @@ impl Project {
             result.renamed_to.clone_from(&self.renamed_to);
         }
 
-        let action = state.repository(self.application).unwrap().watch.action();
+        let action = action_of(&connection::repository(state, self.application).unwrap().watch);
         if let ForgeAction::ReadChecks { except } = action
             && result.error.is_none()
             && except != result.commit
@@ -184,7 +187,7 @@ impl Project {
     /// Records a look. Only the verdict sees the later time, so that the nodes need not live through it.
     fn end_look(&mut self, look: &FinishedLook, seconds_later: u64) {
         let now = self.world.now.after(Span::seconds(seconds_later));
-        if let Some(record) = self.world.state.judge_look(self.application, look, now) {
+        if let Some(record) = judge_look(&self.world.state, self.application, look, now) {
             self.world.apply(&Command::RecordLook(record)).unwrap();
         }
         self.fetch_unattended();
@@ -219,7 +222,7 @@ impl Project {
 
     /// Carries out the pending fetch as a heart would, and returns its commit.
     fn fetch(&mut self) -> Option<usize> {
-        let wanted = self.world.state.due_fetches().pop()?.wanted;
+        let wanted = due_fetches(&self.world.state).pop()?.wanted;
         let index = self.index_of(wanted.commit.as_deref());
         let revision =
             Revision { commit: index.to_string(), author: String::new(), subject: String::new(), is_changed: false };
@@ -384,8 +387,8 @@ fn skipped_checks_do_not_ship_a_failed_commit_that_the_cluster_never_saw() {
     let snapshot = rmp_serde::to_vec_named(&project.world.state).unwrap();
     let restored: pacemaker_core::State = rmp_serde::from_slice(&snapshot).unwrap();
     assert_eq!(
-        restored.repository(project.application).unwrap(),
-        project.world.state.repository(project.application).unwrap()
+        connection::repository(&restored, project.application).unwrap(),
+        connection::repository(&project.world.state, project.application).unwrap()
     );
 }
 
@@ -439,7 +442,7 @@ fn renamed_repository_is_reported_once_its_old_address_fails() {
     look.result.error = Some(FetchError::new("not found"));
     project.end_look(&look, 0);
 
-    let held = project.world.state.held_commit(project.application).unwrap();
+    let held = held_commit(&project.world.state, project.application).unwrap();
     assert_eq!(held.cause, HoldCause::Renamed);
     assert!(held.next.unwrap().contains(" --wait-for-checks --pull-requests`"));
 }

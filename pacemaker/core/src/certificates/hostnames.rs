@@ -1,0 +1,65 @@
+//! Decides which certificates are due.
+
+use common::time::{Span, Timestamp};
+
+use crate::records::applications::Application;
+use crate::records::certificates::{Authority, KnownCertificate, Origin};
+use crate::routes::hostnames::{current_hostnames, type_hostnames};
+use crate::routes::table::api_hostnames;
+use crate::state::State;
+
+pub const WEEK: Span = Span::seconds(7 * 24 * 3600);
+
+pub fn certified_hostnames_of(state: &State, application: &Application) -> impl Iterator<Item = String> {
+    application.current_version().into_iter().flat_map(|version| {
+        version
+            .types()
+            .filter(|spec| spec.is_public())
+            .flat_map(|spec| current_hostnames(state, application, version, spec))
+    })
+}
+
+/// True for a hostname that people use, which therefore gets a certificate.
+pub fn is_certified(state: &State, name: &str) -> bool {
+    match state.claims.get(name).and_then(|owner| state.applications.get(owner)) {
+        Some(owner) => certified_hostnames_of(state, owner).any(|hostname| hostname == name),
+        None => api_hostnames(state).any(|api| api == name),
+    }
+}
+
+/// True for a hostname that the cluster generated for a type of an application.
+pub fn is_generated(state: &State, name: &str) -> bool {
+    is_generated_from(state, name, 0)
+}
+
+/// Like `is_generated`, but skips the `first` hostnames of the cluster. Its present hostname comes first, so with
+/// 1, only former hostnames count.
+pub fn is_generated_from(state: &State, name: &str, first: usize) -> bool {
+    let Some(owner) = state.claims.get(name).and_then(|owner| state.applications.get(owner)) else {
+        return false;
+    };
+
+    owner
+        .versions
+        .values()
+        .flat_map(|version| &version.spec.instance_types)
+        .any(|spec| type_hostnames(state, owner, &spec.name).skip(first).any(|generated| generated == name))
+}
+
+/// The generated hostnames for which `new` is the first certificate from this authority.
+pub(super) fn names_signed_first(state: &State, new: &KnownCertificate) -> Vec<String> {
+    let is_limited =
+        matches!(state.certificates.authority, Some(Authority::Acme(_))) && new.origin == Origin::Authority;
+    if !is_limited {
+        return Vec::new();
+    }
+
+    let was_signed_before =
+        |name: &str| state.certificates.known.values().any(|old| old.signer == new.signer && old.covers(name));
+    new.names.iter().filter(|name| is_generated(state, name) && !was_signed_before(name)).cloned().collect()
+}
+
+/// True for a time within the last week. If a time is in the future, the clock that recorded it was ahead.
+pub fn is_within_week(at: Timestamp, now: Timestamp) -> bool {
+    at <= now && now.since(at) < WEEK
+}

@@ -1,0 +1,53 @@
+//! UNDOCUMENTED
+
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::data::lost::{clear_loss, place_lost_data};
+use crate::data::restores::dropped::recreate_dropped;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::{copies, losses};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Gives up lost data: whatever uses the data starts without it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartEmpty {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+}
+
+impl LogCommand for StartEmpty {
+    const NEEDS: Option<Feature> = Some(Feature::LostData);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("gave up the lost data of `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let Self { application, service } = self;
+        let record = change.state.find_application(*application)?;
+        if losses::is_restoring(record, service) {
+            let reason = format!("a backup of `{service}` is being restored: wait until it has finished");
+            return Err(RejectionCode::Busy.with(reason));
+        }
+
+        if losses::loss_of(change.state, record, service).is_none() {
+            if copies::is_dropped(change.state, *application, service) {
+                recreate_dropped(change, *application);
+                return Ok(Outcome::Done);
+            }
+            let reason = format!("`{service}` was not lost: it still has its data");
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+
+        place_lost_data(change, *application, service)?;
+        clear_loss(change, *application, service);
+        Ok(Outcome::Done)
+    }
+}

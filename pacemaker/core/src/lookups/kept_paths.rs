@@ -1,0 +1,114 @@
+//! UNDOCUMENTED
+
+use common::id::{InstanceId, JobId, NodeId};
+use common::job::StepName;
+use common::protocol::Feature;
+
+use crate::lookups::releases;
+use crate::records::applications::{Application, Version};
+use crate::records::outcome::{Rejection, RejectionCode};
+use crate::state::State;
+
+/// Refuses new kept paths on a node where none of the instances runs whose files would be carried over.
+pub(crate) fn check_writers(
+    state: &State,
+    application: &Application,
+    version: &Version,
+    node: NodeId,
+) -> Result<(), Rejection> {
+    let Some(current) = application.current_version() else { return Ok(()) };
+    if current.keeps_all(&version.spec.keep) {
+        return Ok(());
+    }
+
+    let writer_nodes: Vec<NodeId> =
+        state.instances_of(current).filter(|instance| instance.assigned).map(|instance| instance.node).collect();
+    let Some(writer_node) = writer_nodes.first() else { return Ok(()) };
+    if writer_nodes.contains(&node) {
+        return Ok(());
+    }
+
+    let reason = format!(
+        "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: \
+         copy them with `pm app exec`, scale the application to 0, and try again",
+        state.describe_node(node),
+        application.name,
+        state.describe_node(*writer_node),
+    );
+    Err(RejectionCode::Invalid.with(reason))
+}
+
+/// The nodes on which the current version runs. The node of the first type's oldest instance comes first.
+pub fn nodes_of_writers(state: &State, application: &Application) -> Vec<NodeId> {
+    let Some(version) = application.current_version() else {
+        return Vec::new();
+    };
+
+    let mut nodes = Vec::new();
+    for spec in &version.spec.instance_types {
+        for instance in state.instances_of(version) {
+            let node = state.nodes.get(&instance.node);
+            if instance.assigned
+                && instance.instance_type == spec.name
+                && node.is_some_and(|node| node.takes_instances())
+                && !nodes.contains(&instance.node)
+            {
+                nodes.push(instance.node);
+            }
+        }
+    }
+
+    nodes
+}
+
+/// The step of a job that waits for a search for data, and the instances to search.
+pub fn due_search(state: &State, id: JobId) -> Option<(StepName, Vec<(InstanceId, NodeId)>)> {
+    let record = state.jobs.get(&id)?;
+    let job = &record.job;
+    let step = record.step()?;
+
+    let application = state.applications.get(&job.application)?;
+    let current = application.current_version()?;
+    let next = application.versions.get(&job.version_number)?;
+
+    let is_ahead = |name: &StepName| job.steps.iter().any(|step| step.name == *name && step.started.is_none());
+    let needed_steps = [step, StepName::Place, StepName::Promote];
+    let is_due = matches!(step, StepName::Release | StepName::Place)
+        && needed_steps.iter().all(is_ahead)
+        && state.supports(Feature::FoundData)
+        && current.spec.has_current_plan();
+    is_due.then(|| (step, last_instances(state, application, current, next)))
+}
+
+/// The only instance of each type that `next` replaces, or the type's last instance if it has none now. `web` comes
+/// first.
+pub fn last_instances(
+    state: &State,
+    application: &Application,
+    current: &Version,
+    next: &Version,
+) -> Vec<(InstanceId, NodeId)> {
+    let untouched = releases::untouched_types(state, current, next);
+    let mut names = Vec::from_iter(current.types().map(|spec| &spec.name));
+    names.retain(|name| current.quantity(name) <= 1 && !untouched.contains(*name));
+    names.sort_by_key(|name| name.as_str() != "web");
+
+    names
+        .into_iter()
+        .filter_map(|name| {
+            // While an instance moves, the older instance has the data.
+            let placed = state
+                .instances_of(current)
+                .filter(|instance| instance.instance_type == *name)
+                .min_by_key(|instance| (!instance.assigned, instance.id))
+                .map(|instance| (instance.id, instance.node));
+            let gone = application
+                .gone
+                .iter()
+                .rfind(|instance| instance.version == current.number && instance.instance_type == *name)
+                .map(|instance| (instance.id, instance.node));
+            placed.or(gone)
+        })
+        .filter(|(_, node)| !state.is_silent(*node))
+        .collect()
+}

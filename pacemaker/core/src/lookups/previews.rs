@@ -1,0 +1,56 @@
+//! UNDOCUMENTED
+
+use common::api::definitions::Stopped;
+use common::application::InstanceTypeSpec;
+use common::id::{ApplicationId, WorkspaceId};
+use common::job::StepName;
+use common::protocol::Feature;
+use common::workspace::{PREVIEW_OF, Workspace};
+
+use crate::records::applications::queries::is_background;
+use crate::records::applications::{Application, Version};
+use crate::records::jobs::JobRecord;
+use crate::state::State;
+
+/// The application that `application` is a preview of.
+pub fn preview_source<'a>(state: &'a State, application: &Application) -> Option<&'a Application> {
+    let tag = state.workspaces.get(&application.workspace)?.tags.get(PREVIEW_OF)?;
+    state.applications.get(&ApplicationId(tag.as_u64()?))
+}
+
+/// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.
+pub fn home_workspace<'a>(state: &'a State, application: &Application) -> Option<&'a Workspace> {
+    state.workspaces.get(&home_of(state, application.workspace))
+}
+
+pub fn home_of(state: &State, workspace: WorkspaceId) -> WorkspaceId {
+    if !state.supports(Feature::Previews) {
+        return workspace;
+    }
+
+    let tag = state.workspaces.get(&workspace).and_then(|record| record.tags.get(PREVIEW_OF)?.as_u64());
+    let original = tag.and_then(|id| state.applications.get(&ApplicationId(id)));
+    original.map_or(workspace, |original| original.workspace)
+}
+
+/// True for a private server, such as a database, that the scrubbing command of a preview may need now.
+pub fn serves_scrub(state: &State, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
+    application.stopped == Some(Stopped::Unscrubbed)
+        && state.supports(Feature::PrivateServers)
+        && state.running_job(application).and_then(JobRecord::step) == Some(StepName::Release)
+        && application.is_private_server(version, spec)
+}
+
+/// True for a private image, such as a database, without which the rest of a stopped application cannot run.
+pub(crate) fn runs_although_stopped(
+    state: &State,
+    application: &Application,
+    version: &Version,
+    spec: &InstanceTypeSpec,
+) -> bool {
+    let is_needed = application.stopped == Some(Stopped::Background)
+        && state.supports(Feature::PrivateServers)
+        && spec.runtime.image().is_some()
+        && !is_background(version, spec);
+    is_needed || serves_scrub(state, application, version, spec)
+}

@@ -1,0 +1,4 @@
+//! UNDOCUMENTED
+
+pub mod old;
+pub mod stored;

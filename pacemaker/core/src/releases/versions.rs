@@ -1,0 +1,254 @@
+//! Starting, stopping, promoting and deregistering existing versions.
+
+use common::api::VersionState;
+use common::id::{ApplicationId, VersionNumber};
+use common::job::{JobKind, StepName};
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::applications::checks::{
+    check_idle, check_instances, check_not_current, check_prepared, version_state, wanted_instances,
+};
+use crate::instances::desired_state;
+use crate::jobs::lifecycle::begin_job;
+use crate::jobs::sequences::{STARTING_STEPS, switching_steps, with_release_commands, with_services};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::releases;
+use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+use crate::workspaces::quota::{VersionPlacement, check_quota};
+
+/// Returns to the version that was current before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    /// The application.
+    pub application: ApplicationId,
+}
+
+impl Rollback {
+    /// The command that a rollback stands for while a release has a weight, because the weight is the latest change.
+    fn as_canary_stop(self, state: &State) -> Option<StopVersion> {
+        let canary = state.applications.get(&self.application)?.rules.trial?;
+        Some(StopVersion(VersionTarget::new(self.application, canary.version)))
+    }
+}
+
+impl LogCommand for Rollback {
+    const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        if let Some(stop) = self.as_canary_stop(state) {
+            return stop.audit(state);
+        }
+        let before = releases::describe_current(state, self.application);
+        let text = format!("rolled back{before}");
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.find_application(self.application)?;
+        check_idle(application)?;
+        if let Some(stop) = self.as_canary_stop(change.state) {
+            return stop.apply(change);
+        }
+
+        // Skip the previous version if it kept crashing and the platform rolled it back.
+        let has_previous_crashed = application
+            .previous
+            .and_then(|number| application.versions.get(&number))
+            .is_some_and(|previous| previous.auto_rollback_reason.is_some());
+        let is_fallback = |version: &&Version| {
+            let is_current = application.current == Some(version.number);
+            !is_current && !version.is_untried && version.auto_rollback_reason.is_none()
+        };
+        let version = if has_previous_crashed {
+            application.versions.values().rfind(is_fallback).map(|version| version.number)
+        } else {
+            application.previous
+        };
+        let Some(version) = version else {
+            return Err(RejectionCode::NothingToRollBack.with(format!(
+                "application `{}` has no earlier release to roll back to: deploy or promote one",
+                application.name
+            )));
+        };
+
+        let target = VersionTarget::new(self.application, version);
+        make_current(change, JobKind::Rollback, target)
+    }
+}
+
+/// Starts a version next to the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartVersion(pub VersionTarget);
+
+impl LogCommand for StartVersion {
+    const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("started release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (application, version) = idle_target(change, self.0)?;
+        check_prepared(application, version)?;
+        if version.state == VersionState::Running {
+            let problem = if application.is_standing_by(version.number)
+                && version.types().any(|spec| desired_state::is_idle_worker(change.state, application, version, spec))
+            {
+                "is kept warm, without its standalone types: stop it first, then start it"
+            } else {
+                "is already running"
+            };
+            return Err(version_state(application, version, problem));
+        }
+        check_instances(change.state, wanted_instances(version))?;
+        check_quota(change.state, application, version, VersionPlacement::Beside)?;
+
+        let steps = with_services(version, change.state.protocol, &STARTING_STEPS);
+        Ok(begin_job(change, JobKind::Start, self.0, &steps))
+    }
+}
+
+/// Stops a version that is not current. Its instances stay registered on their nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopVersion(pub VersionTarget);
+
+impl LogCommand for StopVersion {
+    const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("stopped release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (application, version) = idle_target(change, self.0)?;
+        check_not_current(application, version, "stopped")?;
+        if version.state != VersionState::Running {
+            return Err(version_state(application, version, "is not running"));
+        }
+
+        let steps = [StepName::Drain, StepName::Stop];
+        Ok(begin_job(change, JobKind::Stop, self.0, &steps))
+    }
+}
+
+/// Makes a version current, and starts it first if necessary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PromoteVersion(pub VersionTarget);
+
+impl LogCommand for PromoteVersion {
+    const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let VersionTarget { application, version } = self.0;
+        let before = releases::describe_current(state, application);
+        let text = format!("made release {version} current{before}");
+        Some(AuditMessage::application(application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        make_current(change, JobKind::Promote, self.0)
+    }
+}
+
+/// Removes a version's instances from their nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeregisterVersion(pub VersionTarget);
+
+impl LogCommand for DeregisterVersion {
+    const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("deregistered release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (application, version) = idle_target(change, self.0)?;
+        check_not_current(application, version, "deregistered")?;
+        match version.state {
+            VersionState::Ready => {}
+            VersionState::Running => {
+                return Err(version_state(application, version, "is running: stop it first"));
+            }
+            VersionState::New | VersionState::Prepared => {
+                return Err(version_state(application, version, "has no instances on any node"));
+            }
+        }
+
+        Ok(begin_job(change, JobKind::Deregister, self.0, &[StepName::Deregister]))
+    }
+}
+
+pub(super) fn make_current(
+    change: &mut Transition<'_>,
+    kind: JobKind,
+    target: VersionTarget,
+) -> Result<Outcome, Rejection> {
+    let (application, version) = idle_target(change, target)?;
+    check_prepared(application, version)?;
+    if application.current == Some(version.number) {
+        return Err(version_state(application, version, "is already current"));
+    }
+    if version.goal != VersionGoal::Running {
+        check_instances(change.state, wanted_instances(version))?;
+    }
+    check_quota(change.state, application, version, VersionPlacement::Current)?;
+
+    // A rollback restores what ran before, unchanged, so it runs no release commands.
+    let steps =
+        if kind == JobKind::Rollback { switching_steps() } else { with_release_commands(version, &switching_steps()) };
+    let steps = with_services(version, change.state.protocol, &steps);
+
+    if let Some(version) = change.version(target.application, target.version) {
+        version.auto_rollback_reason = None;
+    }
+    Ok(begin_job(change, kind, target, &steps))
+}
+
+pub(super) fn idle_target<'a>(
+    change: &'a Transition<'_>,
+    target: VersionTarget,
+) -> Result<(&'a Application, &'a Version), Rejection> {
+    let application = change.state.find_application(target.application)?;
+    let Some(version) = application.versions.get(&target.version) else {
+        return Err(RejectionCode::VersionNotFound
+            .with(format!("application `{}` has no release {}", application.name, target.version)));
+    };
+    check_idle(application)?;
+    Ok((application, version))
+}
+
+/// Sets the goal of a version's instances.
+pub(crate) fn set_version_goal(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    number: VersionNumber,
+    goal: VersionGoal,
+) {
+    if let Some(version) = change.version(id, number) {
+        version.goal = goal;
+    }
+}
+
+/// Records the state that a version has reached.
+pub(crate) fn set_version_state(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    number: VersionNumber,
+    state: VersionState,
+) {
+    let mut writes_files = false;
+    if let Some(version) = change.version(id, number) {
+        version.state = state;
+        writes_files = state == VersionState::Running && version.directories().next().is_some();
+    }
+    if writes_files && let Some(application) = change.application(id) {
+        application.has_files = true;
+    }
+}

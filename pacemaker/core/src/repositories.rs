@@ -1,0 +1,5 @@
+//! UNDOCUMENTED
+
+pub mod commits;
+pub mod connection;
+pub mod watch;

@@ -1,0 +1,208 @@
+//! Domains: hostnames that a command adds to the hostnames in an application's manifest.
+//!
+//! Domains belong to the application, not to a release, so a rollback keeps them.
+
+use common::id::{ApplicationId, HostPattern, InstanceTypeName};
+use common::protocol::Feature;
+use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::routes::claims::{check_name, check_parents, release_claims};
+use crate::routes::hostnames::{default_type, in_manifest, public_type_names, type_hostnames, version_hostname};
+use crate::state::State;
+use crate::transition::Transition;
+use crate::workspaces::policy;
+
+/// Adds a domain to an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddDomain {
+    /// The application.
+    pub application: ApplicationId,
+    /// The hostname or wildcard.
+    pub name: HostPattern,
+    /// The instance type that answers. By default, the only type that can answer, or `web`.
+    pub instance_type: Option<InstanceTypeName>,
+    /// The hostname to which routers redirect the domain's requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect_to: Option<HostPattern>,
+}
+
+/// Removes a domain from an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveDomain {
+    /// The application.
+    pub application: ApplicationId,
+    /// The hostname or wildcard.
+    pub name: HostPattern,
+}
+
+impl LogCommand for AddDomain {
+    fn needs(&self) -> Option<Feature> {
+        Some(if self.redirect_to.is_some() { Feature::Rules } else { Feature::Domains })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("added the domain `{}`", self.name);
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let id = self.application;
+        let name = &self.name;
+        let application = find_application(change, id)?;
+        check_domain(change.state, application, name, self.redirect_to.as_ref())?;
+        let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
+        if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
+            let reason = format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
+            return Err(RejectionCode::LimitExceeded.with(reason));
+        }
+
+        if let Some(application) = change.application(id) {
+            application.domains.insert(name.clone(), instance_type);
+            match &self.redirect_to {
+                Some(target) => application.rules.redirects.insert(name.clone(), target.clone()),
+                None => application.rules.redirects.remove(name),
+            };
+        }
+        change.state.claims.insert(name.to_string(), id);
+
+        // The obstacle to the domain's certificate may be gone.
+        change.state.certificates.failures.remove(name.as_str());
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RemoveDomain {
+    const NEEDS: Option<Feature> = Some(Feature::Domains);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("removed the domain `{}`", self.name);
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let id = self.application;
+        let name = &self.name;
+        let application = find_application(change, id)?;
+        if !application.domains.contains_key(name) {
+            let is_in_manifest = application.versions.values().any(|version| in_manifest(version, name));
+            let owner = &application.name;
+            let reason = if is_in_manifest {
+                format!("`{name}` comes from the manifest of `{owner}`: remove it there, and deploy")
+            } else {
+                format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
+            };
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+
+        if let Some(application) = change.application(id) {
+            application.domains.remove(name);
+            application.rules.redirects.remove(name);
+        }
+        release_claims(change, id);
+        Ok(Outcome::Done)
+    }
+}
+
+/// The hostname to which a domain redirects.
+pub fn redirect_of(application: &Application, domain: &str) -> Option<HostPattern> {
+    application.rules.redirects.iter().find(|(name, _)| name.as_str() == domain).map(|(_, target)| target.clone())
+}
+
+fn find_application<'change>(
+    change: &'change Transition<'_>,
+    id: ApplicationId,
+) -> Result<&'change Application, Rejection> {
+    change.state.applications.get(&id).ok_or_else(|| {
+        let reason = format!("there is no application {id}");
+        RejectionCode::ApplicationNotFound.with(reason)
+    })
+}
+
+/// Refuses a redirect that browsers could not follow to its end.
+pub(crate) fn check_redirect(
+    application: &Application,
+    name: &HostPattern,
+    target: &HostPattern,
+) -> Result<(), Rejection> {
+    let mut chain = std::iter::successors(Some(target), |hostname| application.rules.redirects.get(*hostname));
+    let reason = if target.as_str().starts_with('*') {
+        format!("`{target}` is a wildcard: redirect to a single hostname")
+    } else if chain.any(|hostname| hostname == name) {
+        format!("a redirect to `{target}` would lead back to `{name}`")
+    } else {
+        return Ok(());
+    };
+    Err(RejectionCode::Invalid.with(reason))
+}
+
+/// Refuses names that the cluster generates for the application itself.
+fn check_chosen(state: &State, application: &Application, name: &HostPattern) -> Result<(), Rejection> {
+    let is_generated = application.versions.values().any(|version| {
+        version.types().any(|spec| {
+            type_hostnames(state, application, &spec.name)
+                .chain(version_hostname(state, application, version, spec))
+                .any(|generated| generated == name.as_str())
+        })
+    });
+    if is_generated {
+        let reason = format!("the cluster already routes `{name}` to `{}`", application.name);
+        return Err(RejectionCode::Invalid.with(reason));
+    }
+    Ok(())
+}
+
+/// Returns the instance type that will answer. If the manifest has the name, the manifest's type wins.
+fn serving_type(
+    application: &Application,
+    name: &HostPattern,
+    wanted: Option<&InstanceTypeName>,
+) -> Result<InstanceTypeName, Rejection> {
+    let version = application.current_or_newest();
+    let routed = version.map(public_type_names).unwrap_or_default();
+    let declared =
+        version.and_then(|version| version.types().find(|spec| spec.hostnames.contains(name))).map(|spec| &spec.name);
+    if let (Some(wanted), Some(declared)) = (wanted, declared)
+        && wanted != declared
+    {
+        let reason = format!(
+            "the manifest of `{}` routes `{name}` to `{declared}`: change it there, and deploy",
+            application.name
+        );
+        return Err(RejectionCode::Invalid.with(reason));
+    }
+
+    let chosen = match wanted.or(declared) {
+        Some(wanted) => routed.iter().find(|name| **name == wanted).copied(),
+        None => default_type(&routed),
+    };
+    chosen.cloned().ok_or_else(|| {
+        let names: Vec<&str> = routed.iter().map(|name| name.as_str()).collect();
+        let reason = if names.is_empty() {
+            format!("no instance type of `{}` takes requests", application.name)
+        } else {
+            format!("choose the instance type that answers: `{}` has {}", application.name, names.join(", "))
+        };
+        RejectionCode::InstanceTypeNotFound.with(reason)
+    })
+}
+
+/// Refuses a domain that an application may not add.
+pub fn check_domain(
+    state: &State,
+    application: &Application,
+    name: &HostPattern,
+    redirect_to: Option<&HostPattern>,
+) -> Result<(), Rejection> {
+    policy::check_domains_allowed(state, application)?;
+    check_name(state, application, name)?;
+    check_chosen(state, application, name)?;
+    check_parents(state, application, name)?;
+    if let Some(target) = redirect_to {
+        check_redirect(application, name, target)?;
+    }
+    Ok(())
+}

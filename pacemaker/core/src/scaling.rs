@@ -1,0 +1,4 @@
+//! UNDOCUMENTED
+
+pub mod autoscale;
+pub mod scale;

@@ -1,0 +1,11 @@
+//! Certificates of hostnames: who signs them, which exist, and which are due.
+//!
+//! ```text
+//! hostnames ──due_certificates(now)──► an authority ──► KeepCertificate ──► routers
+//!                                                  └──► RecordCertificateFailure ──► later
+//! ```
+//! The leader obtains the certificates, and challenges of an authority do not enter the state. Keys are sealed, and
+//! only pacemakers can open them.
+
+pub mod due;
+pub mod view;

@@ -1,0 +1,3 @@
+//! The cluster itself: its settings, its workspaces, and the active protocol version.
+
+pub mod outdated;

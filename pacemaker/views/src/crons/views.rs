@@ -1,0 +1,214 @@
+//! Crons and their runs as the API shows them.
+
+use std::ops::Bound;
+
+use common::api::{CRON_FAILURES_SHOWN, CronRunState, CronRunView, CronTrigger, CronView, FailingCron};
+use common::application::{CronKey, CronSpec, MissedPolicy, Overlap};
+use common::id::{ApplicationId, RunId};
+use common::time::Timestamp;
+use pacemaker_core::State;
+use pacemaker_core::crons::specs::cron_spec;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::crons::{CronRecord, CronRun, RunPhase};
+
+use crate::crons::slots::next_open;
+
+/// A cron's record and its definition.
+#[derive(Clone, Copy)]
+struct ActiveCron<'a> {
+    record: &'a CronRecord,
+    spec: &'a CronSpec,
+}
+
+/// A run, with its slots and phase.
+pub fn cron_run(state: &State, run: RunId) -> Option<&CronRun> {
+    state.cron_runs().get(&run)
+}
+
+/// The pacemakers to which running requests were granted.
+pub fn cron_runners(state: &State) -> impl Iterator<Item = common::id::NodeId> {
+    state.cron_index().runners.keys().copied()
+}
+
+/// A run as the API shows it.
+pub fn cron_run_view(state: &State, run: RunId) -> Option<CronRunView> {
+    Some(run_view(state.cron_runs().get(&run)?))
+}
+
+/// The crons that match `text`: either `TYPE/NAME`, or a bare name, which matches in every instance type.
+pub fn find_crons(state: &State, application: ApplicationId, text: &str) -> Vec<CronKey> {
+    let Some(application) = state.applications().get(&application) else {
+        return Vec::new();
+    };
+    if let Ok(key) = text.parse::<CronKey>()
+        && application.crons.contains_key(&key)
+    {
+        return vec![key];
+    }
+
+    let has_name = |key: &&CronKey| key.name.as_str() == text;
+    let is_current = |record: &CronRecord| record.policy.is_some();
+    let mut keys: Vec<CronKey> = application
+        .crons
+        .iter()
+        .filter(|(key, record)| has_name(key) && is_current(record))
+        .map(|(key, _)| key.clone())
+        .collect();
+    if keys.is_empty() {
+        keys = application.crons.keys().filter(has_name).cloned().collect();
+    }
+
+    keys
+}
+
+/// The crons of the current version, sorted by name. None for an unknown application. The next slot of each is
+/// after `wall`, the wall clock.
+pub fn crons(state: &State, application: ApplicationId, wall: Timestamp) -> Option<Vec<CronView>> {
+    let application = state.applications().get(&application)?;
+    let number = application.crons_version.or(application.current);
+    let version = number.and_then(|number| application.versions.get(&number));
+
+    let crons = application.crons.iter().filter_map(|(key, record)| {
+        let spec = cron_spec(application, version?, key)?;
+        // A cron without a policy is not in the current version.
+        record.policy?;
+        Some(cron_view(state, application, key, ActiveCron { record, spec }, wall))
+    });
+    Some(crons.collect())
+}
+
+fn cron_view(
+    state: &State,
+    application: &Application,
+    key: &CronKey,
+    ActiveCron { record, spec }: ActiveCron<'_>,
+    wall: Timestamp,
+) -> CronView {
+    let is_active = application.current.is_some() && application.stopped.is_none() && !record.suspended;
+    let next =
+        if is_active { next_open(record, wall, |after| spec.runspec.next_after(after, &spec.timezone)) } else { None };
+
+    CronView {
+        instance_type: key.instance_type.clone(),
+        name: key.name.to_string(),
+        runspec: spec.runspec.to_string(),
+        timezone: spec.timezone.to_string(),
+        method: if spec.command.is_some() { String::new() } else { spec.method.to_string() },
+        uri: spec.uri.clone(),
+        command: spec.command.clone(),
+        is_added: application.added_crons.contains_key(key),
+        suspended: record.suspended,
+        next,
+        running: record.live.iter().copied().collect(),
+        last: record.runs.last().and_then(|run| cron_run_view(state, *run)),
+        failures: record.failures,
+        timeout: spec.timeout,
+        overlap: match spec.overlap {
+            Overlap::Allow => "allow",
+            Overlap::Forbid => "forbid",
+            Overlap::Replace => "replace",
+        }
+        .to_owned(),
+        missed: match spec.missed {
+            MissedPolicy::Skip => "skip",
+            MissedPolicy::Once => "once",
+        }
+        .to_owned(),
+        retries: spec.retries,
+    }
+}
+
+/// Runs of an application, or of one of its crons, newest first, with IDs below `before`.
+pub fn cron_runs(
+    state: &State,
+    application: ApplicationId,
+    cron: Option<&CronKey>,
+    before: Option<RunId>,
+    limit: usize,
+) -> Vec<CronRunView> {
+    let Some(application) = state.applications().get(&application) else {
+        return Vec::new();
+    };
+
+    let end = before.map_or(Bound::Unbounded, Bound::Excluded);
+    let mut newest: Vec<RunId> = application
+        .crons
+        .iter()
+        .filter(|(key, _)| cron.is_none_or(|cron| cron == *key))
+        .flat_map(|(_, record)| record.runs.range((Bound::Unbounded, end)).rev().take(limit).copied())
+        .collect();
+
+    newest.sort_unstable_by(|left, right| right.cmp(left));
+    newest.truncate(limit);
+    newest.into_iter().filter_map(|run| cron_run_view(state, run)).collect()
+}
+
+/// Every cron of a current version that has failed often enough in a row to alert people.
+pub fn failing_crons(state: &State) -> Vec<(ApplicationId, FailingCron)> {
+    state
+        .applications()
+        .values()
+        .flat_map(|application| failing_crons_of(state, application).into_iter().map(|cron| (application.id, cron)))
+        .collect()
+}
+
+pub(crate) fn failing_crons_of(state: &State, application: &Application) -> Vec<FailingCron> {
+    application
+        .crons
+        .iter()
+        .filter(|(_, record)| record.policy.is_some() && record.failures >= CRON_FAILURES_SHOWN)
+        .map(|(key, record)| FailingCron {
+            cron: key.to_string(),
+            failures: record.failures,
+            outcome: last_failure_message(state, record),
+        })
+        .collect()
+}
+
+/// The message of a cron's last failed run. Empty if no such run is kept.
+pub(crate) fn last_failure_message(state: &State, record: &CronRecord) -> String {
+    record
+        .runs
+        .iter()
+        .rev()
+        .find_map(|run| state.cron_runs().get(run).filter(|run| has_failed(run.phase)))
+        .map(|run| run.words.clone())
+        .unwrap_or_default()
+}
+
+fn has_failed(phase: RunPhase) -> bool {
+    matches!(phase, RunPhase::Failed | RunPhase::TimedOut | RunPhase::Lost)
+}
+
+fn run_view(run: &CronRun) -> CronRunView {
+    CronRunView {
+        id: run.id,
+        application: run.application,
+        cron: run.cron.to_string(),
+        version: Some(run.version),
+        scheduled: run.scheduled,
+        trigger: if run.is_manual { CronTrigger::Manual } else { CronTrigger::Schedule },
+        state: match run.phase {
+            RunPhase::Waiting => CronRunState::Waiting,
+            RunPhase::Running => CronRunState::Running,
+            RunPhase::Backoff { .. } => CronRunState::Backoff,
+            RunPhase::Succeeded => CronRunState::Succeeded,
+            RunPhase::Failed => CronRunState::Failed,
+            RunPhase::TimedOut => CronRunState::TimedOut,
+            RunPhase::Lost => CronRunState::Lost,
+            RunPhase::Replaced => CronRunState::Replaced,
+            RunPhase::Skipped(_) => CronRunState::Skipped,
+            RunPhase::Missed => CronRunState::Missed,
+        },
+        attempts: run.attempts,
+        started: run.begun,
+        ended: run.ended,
+        duration: run.duration,
+        instance: run.instance,
+        node: run.runner,
+        status: run.status,
+        outcome: run.words.clone(),
+        count: run.count,
+        last_scheduled: run.last_scheduled,
+    }
+}

@@ -1,0 +1,29 @@
+//! UNDOCUMENTED
+
+pub mod archives;
+pub mod backups;
+pub(crate) mod copies;
+pub mod moves;
+pub mod obstacles;
+pub mod restores;
+pub mod risks;
+pub mod standbys;
+pub mod upgrades;
+
+use pacemaker_core::State;
+use pacemaker_core::data::lost::lost_directories;
+use pacemaker_core::lookups::data_owners::{LostData, describe_data};
+use pacemaker_core::lookups::losses;
+use pacemaker_core::lookups::stored_data::stored_data;
+
+use crate::data::restores::dropped;
+
+/// One sentence for each service with missing data: why, and what to do.
+pub fn problems_of_data(state: &State) -> Vec<String> {
+    let describe = |lost: LostData<'_>| {
+        let data = stored_data(state, lost.owner, lost.name)?;
+        let reason = losses::describe_loss(state, &data, lost.node);
+        Some(format!("The data of {} is missing: {reason}.", describe_data(&data)))
+    };
+    lost_directories(state).filter_map(describe).chain(dropped::problems_of_drops(state)).collect()
+}

@@ -1,0 +1,31 @@
+//! UNDOCUMENTED
+
+pub mod buckets;
+pub mod cluster;
+pub mod failing;
+pub mod nightly;
+pub mod plans;
+pub mod replaced;
+pub mod test_restores;
+
+use common::time::Timestamp;
+use pacemaker_core::State;
+use pacemaker_core::data::backups::sets::rest_of_set;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::service_kinds;
+use pacemaker_core::records::backups::orders::OrderStage;
+
+/// True if a backup of a deleted service has been kept long enough.
+pub fn has_expired_final_backups(state: &State, now: Timestamp) -> bool {
+    state.final_backups().iter().any(|final_backup| final_backup.backup.expires <= Some(now))
+        || state.deleted_applications().iter().any(|deleted| deleted.expires <= now)
+}
+
+/// True while a directory waits for the backups of the databases, or a loaded backup for the rest of its set.
+pub fn waits_for_set(state: &State, due: &DueOrder) -> bool {
+    if due.order.loads_backup() {
+        return due.order.stage == Some(OrderStage::Loaded);
+    }
+    let is_directory = |member: &DueOrder| service_kinds::is_directory(state, member.application, &member.service);
+    is_directory(due) && !rest_of_set(state, due.application, &due.service, &due.order).iter().all(is_directory)
+}

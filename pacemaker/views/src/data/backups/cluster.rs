@@ -1,0 +1,135 @@
+//! Backups of the cluster itself in a bucket: when one is due, and which are kept.
+//!
+//! Their objects are recorded like those of services, so the leader deletes the objects that are no longer kept.
+
+use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
+use common::api::data_copies::DataCopy;
+use common::id::{ApplicationId, Generation};
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+use pacemaker_core::State;
+use pacemaker_core::data::backups::cluster::INTERVAL_MIN;
+use pacemaker_core::lookups::copies::copies_of;
+use pacemaker_core::lookups::{backups, takeovers};
+
+use crate::data::copies::copies_of_cluster;
+use crate::data::risks;
+
+/// A service whose copy in the bucket is younger than this is not backed up again before a backup of the cluster.
+const FRESH_COPY_AGE_MAX: Span = Span::seconds(15 * 60);
+
+/// True if a backup was ordered, or the schedule asks for one.
+pub fn is_cluster_backup_due(state: &State, now: Timestamp) -> bool {
+    let backups = state.cluster_backups();
+    if backups.order.is_some() {
+        return true;
+    }
+    let Some(every) = backups.every else {
+        return false;
+    };
+    if backups.paused_until.is_some_and(|until| now < until) {
+        return false;
+    }
+
+    if let Some((failed_at, _)) = &backups.failure {
+        return now >= failed_at.after(INTERVAL_MIN);
+    }
+    let Some(last) = backups.kept.last() else {
+        return true;
+    };
+
+    let has_other_bucket = state.buckets().current.is_some_and(|bucket| bucket != last.bucket);
+    now >= last.at.after(every) || risks::first_addition_after(state, last.at).is_some() || has_other_bucket
+}
+
+/// The applications whose services must be backed up before the next backup of the cluster.
+pub fn due_before_cluster_backup(state: &State, now: Timestamp) -> Vec<ApplicationId> {
+    if !state.cluster_backups().includes_services() || !state.supports(Feature::CompleteClusterBackups) {
+        return Vec::new();
+    }
+
+    // An attempt after a failure only adds what is missing.
+    let backups = state.cluster_backups();
+    let age_max =
+        if backups.failure.is_some() { backups.every.unwrap_or(FRESH_COPY_AGE_MAX) } else { FRESH_COPY_AGE_MAX };
+    let is_fresh = |copy: &DataCopy| {
+        copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
+    };
+
+    state
+        .applications()
+        .values()
+        .filter(|application| {
+            application.services.iter().any(|service| {
+                backups::can_back_up(state, application.id, &service.name)
+                    && takeovers::silent_machine(state, application, &service.name).is_none()
+                    && !copies_of(state, application, &service.name).iter().any(is_fresh)
+            })
+        })
+        .map(|application| application.id)
+        .collect()
+}
+
+/// The backups as the API shows them.
+pub fn cluster_backups_view(state: &State) -> ClusterBackupsView {
+    let backups = state.cluster_backups();
+    let views = backups.all().rev().filter_map(|backup| {
+        let bucket = &state.buckets().known.get(&backup.bucket)?.url;
+        Some(ClusterBackupView {
+            url: format!("{}/{}", bucket.trim_end_matches('/'), backup.object),
+            at: backup.at,
+            size: backup.size,
+        })
+    });
+    let bucket = state.buckets().current.and_then(|number| state.buckets().known.get(&number));
+
+    ClusterBackupsView {
+        every: backups.every,
+        has_passphrase: backups.key.is_some(),
+        is_ordered: backups.order.is_some(),
+        failure: backups.failure.as_ref().map(|(_, reason)| reason.clone()),
+        backups: views.collect(),
+        bucket: bucket.map(|bucket| BucketAddress {
+            url: bucket.url.clone(),
+            endpoint: bucket.endpoint.clone(),
+            region: bucket.region.clone(),
+            access_key: bucket.access_key.clone(),
+        }),
+        copies: copies_of_cluster(state),
+        is_risk_accepted: backups.is_risk_accepted,
+    }
+}
+
+/// The failure of the last scheduled backup, as a sentence.
+pub(crate) fn problem_of_cluster_backups(state: &State) -> Option<String> {
+    let backups = state.cluster_backups();
+    // Failures are only reported while there is a schedule.
+    backups.every?;
+
+    let reason = match &backups.failure {
+        Some((_, reason)) => reason,
+        None => backups.recent.as_ref()?.failure.as_ref()?,
+    };
+    Some(format!("The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."))
+}
+
+/// The last change, if the cluster has scheduled backups and its bucket lacks that change.
+///
+/// Whatever users change is in the audit log, and whatever takes effect later is a step of a job.
+pub fn unsaved_change(state: &State, now: Timestamp) -> Option<Generation> {
+    let backups = state.cluster_backups();
+    // Without a schedule, changes are not backed up.
+    backups.every?;
+    let last = backups.kept.last()?;
+
+    // A restored cluster waits for its first backup, which follows when the restores of its data have ended.
+    let is_restoring = backups.paused_until.is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
+    if is_restoring || state.buckets().current != Some(last.bucket) || !state.supports(Feature::RecentClusterBackups) {
+        return None;
+    }
+
+    let job_changes = state.job_records().values().map(|record| record.generation);
+    let last_change = job_changes.chain(state.audit_log().back().map(|change| change.index)).max()?;
+    let is_unsaved = backups.recent.as_ref().is_none_or(|recent| recent.saved < last_change);
+    is_unsaved.then_some(last_change)
+}

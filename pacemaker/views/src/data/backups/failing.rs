@@ -1,0 +1,126 @@
+//! Failed, overdue and unproven backups.
+
+use common::api::backups::FileConsistency;
+use common::api::services::{BackupPlan, FailingBackup};
+use common::application::image::VOLUMES;
+use common::id::ApplicationId;
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+use common::workspace::DEFAULT_WORKSPACE;
+use pacemaker_core::State;
+use pacemaker_core::data::backups::nightly;
+use pacemaker_core::lookups::data_owners::workspace_flag;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::backups::Backups;
+
+use crate::data::archives::plans::problems_of_archives;
+use crate::data::backups::cluster::problem_of_cluster_backups;
+use crate::data::backups::nightly::age_of;
+
+/// The time in which a new service gets a proven backup by itself. The test of a large backup waits up to a day.
+const PROVEN_WITHIN: Span = Span::seconds(2 * 24 * 3_600);
+
+/// The services of an application whose last backup failed or is overdue.
+pub fn failing_backups(state: &State, application: ApplicationId, now: Timestamp) -> Vec<FailingBackup> {
+    let Some(application) = state.applications().get(&application) else {
+        return Vec::new();
+    };
+
+    application
+        .backups
+        .iter()
+        .filter_map(|(service, backups)| {
+            let (at, failure) = problem_of_backups(backups, nightly::schedule_of(state, application, service), now)?;
+            Some(FailingBackup { service: service.clone(), at, failure })
+        })
+        .collect()
+}
+
+/// The problems of all backups and archives, one sentence each.
+pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
+    let of_applications = state.applications().values().flat_map(|application| {
+        let workspace = state
+            .workspace_records()
+            .get(&application.workspace)
+            .map_or(DEFAULT_WORKSPACE, |workspace| workspace.stub.as_str());
+        let arguments = match workspace {
+            DEFAULT_WORKSPACE => application.name.to_string(),
+            _ => format!("{} --workspace {workspace}", application.name),
+        };
+
+        failing_backups(state, application.id, now)
+            .into_iter()
+            .map(move |failing| failing.describe(&arguments, now))
+            .chain(problems_of_archives(application, now))
+            .chain(unproven_backups(state, application, now))
+            .chain(inconsistent_volumes(application))
+            .map(|problem| format!("{}: {problem}", application.name))
+    });
+
+    of_applications.chain(problem_of_cluster_backups(state)).collect()
+}
+
+/// The services that should have backups, but none that a test has restored. Failures are reported on their own.
+fn unproven_backups(state: &State, application: &Application, now: Timestamp) -> Vec<String> {
+    if !state.supports(Feature::TemporaryBackups) || application.current.is_none() {
+        return Vec::new();
+    }
+
+    let mut problems = Vec::new();
+    for service in &application.services {
+        let name = &service.name;
+        let Some(plan) = nightly::schedule_of(state, application, name) else {
+            continue;
+        };
+        let is_proven_or_failing = application
+            .backups
+            .get(name)
+            .is_some_and(|backups| backups.proven.is_some() || problem_of_backups(backups, Some(plan), now).is_some());
+        if is_proven_or_failing || age_of(application, name, now) < PROVEN_WITHIN {
+            continue;
+        }
+
+        let flag = state
+            .workspace_records()
+            .get(&application.workspace)
+            .map(|workspace| workspace_flag(&workspace.stub))
+            .unwrap_or_default();
+        problems.push(format!(
+            "`{name}` has no proven backup yet: `pm service backup {} {name}{flag}` makes one, which is then \
+             restored in a test.",
+            application.name
+        ));
+    }
+
+    problems
+}
+
+/// Warns if the last backup of the volumes was read while they changed. Volumes often contain a database server,
+/// whose files only work if they are all from the same moment. A test restore does not notice the difference.
+fn inconsistent_volumes(application: &Application) -> Option<String> {
+    let (service, backups) = application.backups.iter().find(|(service, _)| service.as_str() == VOLUMES)?;
+    let last = backups.ordinary_backups().next_back()?;
+    let live = last.consistency().filter(|consistency| matches!(consistency, FileConsistency::Live(_)))?;
+    Some(format!("Backup {} of `{service}` may be unusable. {}", last.number, live.describe()))
+}
+
+/// When and why the last backup or its test failed; or, if a backup is overdue, when the last backup was made.
+fn problem_of_backups(
+    backups: &Backups,
+    plan: Option<BackupPlan>,
+    now: Timestamp,
+) -> Option<(Timestamp, Option<String>)> {
+    if let Some((at, reason)) = &backups.failure {
+        return Some((*at, Some(reason.clone())));
+    }
+    if let Some(test) = backups.failed_test() {
+        let reason = test.failure.as_deref().unwrap_or_default();
+        return Some((test.at, Some(format!("it could not be restored in a test: {reason}"))));
+    }
+
+    let plan = plan?;
+    let last = backups.ordinary_backups().next_back()?;
+    // Backups of large services take hours.
+    let overdue_after = last.at.after(BackupPlan::span(plan.hours.saturating_mul(2)));
+    (now > overdue_after).then_some((last.at, None))
+}

@@ -1,0 +1,61 @@
+//! The copies of services, of data that was set aside, and of the cluster's state: where they are, and how old.
+//!
+//! Every view and every recovery asks `copies::copies_of`. `risks` turns the answer into advice.
+
+use common::api::data_copies::{CopyKind, DataCopy};
+use common::api::services::{BackupView, EarlierFiles};
+use common::id::ServiceName;
+use pacemaker_core::State;
+use pacemaker_core::data::moves;
+use pacemaker_core::lookups::copies::{self, copy};
+use pacemaker_core::lookups::data_owners;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::backups::Backups;
+
+/// The copies of the cluster's state: the live state, and the newest backup that has passed its check.
+pub(crate) fn copies_of_cluster(state: &State) -> Vec<DataCopy> {
+    let intact = state.cluster_backups().all().rfind(|backup| backup.missing == 0 && backup.fault.is_none());
+    let backup = intact.map(|backup| DataCopy {
+        at: Some(backup.at),
+        ..copy(CopyKind::Backup, "in the bucket".to_owned(), Vec::new())
+    });
+    [copies::on_pacemakers(state, CopyKind::Live)].into_iter().chain(backup).collect()
+}
+
+/// The backups of a service with their locations, in order of preference. Backups on a lost machine are left out.
+pub(crate) fn backup_views(state: &State, application: &Application, service: &ServiceName) -> Vec<BackupView> {
+    let backups = application.backups.get(service).into_iter().flat_map(Backups::by_preference);
+    backups
+        .filter_map(|backup| {
+            let location = if backup.is_stored() {
+                copies::stored_copy(state, CopyKind::Backup, std::slice::from_ref(backup)).location
+            } else if let Some(node) = backup.left_on {
+                format!("on node {node}, which is away")
+            } else if data_owners::lost_directory(state, application, service).is_some() {
+                return None;
+            } else if let Some((node, _)) = moves::node_of_data(state, application.id, service) {
+                format!("on node {node}")
+            } else {
+                "on its server".to_owned()
+            };
+            Some(BackupView { location: Some(location), ..backup.view() })
+        })
+        .collect()
+}
+
+/// The files that a managed server had before takeovers.
+pub(crate) fn earlier_files(state: &State, server: &Application) -> Vec<EarlierFiles> {
+    server
+        .backups
+        .iter()
+        .flat_map(|(directory, backups)| {
+            backup_views(state, server, directory).into_iter().map(move |backup| {
+                let name = state.application_argument(server.id);
+                let number = backup.number;
+                let is_here = backups.kept.iter().any(|kept| kept.number == number && kept.left_on.is_none());
+                let command = is_here.then(|| format!("pm service restore {name} {directory} --backup {number}"));
+                EarlierFiles { backup, command }
+            })
+        })
+        .collect()
+}

@@ -1,0 +1,75 @@
+//! Moving files to another node: those of an application, or of its managed server.
+//!
+//! ```text
+//! MoveFiles ─► copied while it runs ─► it stops ─► last changes are copied ─► it belongs to the new node ─► it runs
+//! ```
+//! A move uses an order for backups (`backups`). The files also stay on the old node: if a step fails, or the
+//! application does not start on the new node, it runs on the old one again.
+
+pub mod draining;
+
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::instance::InstanceState;
+use pacemaker_core::State;
+use pacemaker_core::command::{Rejection, RejectionCode};
+use pacemaker_core::instances::desired::has_no_process;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::instances::Instance;
+use pacemaker_core::toolchains::servers;
+
+/// Refuses a node whose programs cannot read the data of a service's server, which has this version.
+///
+/// # Errors
+/// Says which versions the node has.
+pub fn check_version(
+    state: &State,
+    application: ApplicationId,
+    service: &ServiceName,
+    node: NodeId,
+    version: &str,
+) -> Result<(), Rejection> {
+    let server = state.server_of(application, service);
+    let spec = server.and_then(Application::current_version).and_then(|current| current.spec.instance_types.first());
+    let (Some(spec), Some(node)) = (spec, state.node_records().get(&node)) else {
+        return Ok(());
+    };
+
+    // An image or a toolchain moves with its data.
+    let is_installed = spec.runtime.image().is_none() && server.and_then(servers::live_toolchain).is_none();
+    if !is_installed {
+        return Ok(());
+    }
+
+    let plugin = &spec.runtime.plugin;
+    let Some(kind) = common::manifest::service::servers().find(|kind| kind.runtime == plugin.as_str()) else {
+        return Ok(());
+    };
+    let offered = node.node.description.runtimes.get(plugin).map_or(&[][..], Vec::as_slice);
+    if offered.iter().any(|programs| kind.reads(programs, version)) {
+        return Ok(());
+    }
+
+    let title = kind.title;
+    let reason = format!(
+        "the data needs {title} {version}, but {} has {title} {}: install the same version there",
+        state.describe_node(node.node.id),
+        offered.join(", "),
+    );
+    Err(RejectionCode::NotOffered.with(reason))
+}
+
+/// True if nothing of an application is running.
+pub fn is_stopped(state: &State, application: ApplicationId) -> bool {
+    let versions = state.versions_of(application);
+    let application = state.applications().get(&application);
+    let mut instances = versions.flat_map(|version| state.instances_of(version));
+
+    // An instance on a dead machine must not keep a restore on shared storage waiting. A standby has its own files.
+    let has_standby = application.is_some_and(|server| server.replication.is_some());
+    let is_elsewhere = |instance: &Instance| {
+        (instance.seen.state == InstanceState::Lost || has_standby)
+            && application.is_some_and(|application| application.data_node != Some(instance.node))
+    };
+
+    instances.all(|instance| has_no_process(instance.seen.state) || is_elsewhere(instance))
+}

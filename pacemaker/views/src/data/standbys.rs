@@ -1,0 +1,4 @@
+//! Standbys: a PostgreSQL server has a synchronous standby, and files have an asynchronous standby.
+
+pub mod files;
+pub mod postgres;

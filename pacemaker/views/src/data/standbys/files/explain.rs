@@ -1,0 +1,127 @@
+//! Explains the standby of files: in `pm service show`, `pm why`, the cluster's status and notifications.
+
+use common::api::standby::StandbyView;
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::time::{Span, Timestamp};
+use pacemaker_core::State;
+use pacemaker_core::limits::STANDBY_AGE_MAX;
+use pacemaker_core::lookups::data_owners;
+use pacemaker_core::lookups::takeovers::{self, check_takeover, takeover_advice, takeover_command};
+use pacemaker_core::records::applications::Application;
+
+/// The problem of a standby of files.
+pub(crate) struct StandbyProblem {
+    /// The cause of its alert.
+    pub(crate) cause: &'static str,
+    /// The summary of its alert.
+    pub(crate) summary: &'static str,
+    /// The sentences that explain it.
+    pub(crate) text: String,
+}
+
+/// The standby of an application's files, if one is wanted.
+pub(crate) fn file_standby_view(state: &State, owner: &Application) -> Option<StandbyView> {
+    let record = &owner.file_standby;
+    if !record.is_wanted {
+        return None;
+    }
+    let primary = owner.data_node?;
+
+    let mut parts = vec![format!("the live data is on {}", state.describe_node(primary))];
+    if let Some((copy, at)) = record.complete {
+        parts.push(format!("its standby on {} has all writes before {at}", state.describe_node(copy.node)));
+    }
+    match (record.target, record.complete) {
+        (None, None) => parts.push("it has no standby yet".to_owned()),
+        (Some(target), complete) if complete.is_none_or(|(copy, _)| copy != target) => {
+            parts.push(format!("{} is getting its first copy", state.describe_node(target.node)));
+        }
+        _ => {}
+    }
+    for node in record.former.keys() {
+        parts.push(format!("the old data on {} has not been kept as a backup yet", state.describe_node(*node)));
+    }
+
+    Some(StandbyView {
+        primary,
+        node: record.complete.map(|(copy, _)| copy).or(record.target).map(|copy| copy.node),
+        is_in_sync: false,
+        at: record.complete.map(|(_, at)| at),
+        awaits_takeover: check_takeover(state, owner).is_ok(),
+        summary: parts.join("; "),
+        trouble: takeovers::describe_last_copy(state, owner).or_else(|| record.trouble.clone()),
+    })
+}
+
+/// The age of each complete copy, with the service that users know it by.
+pub fn standby_ages(state: &State, now: Timestamp) -> impl Iterator<Item = (ApplicationId, &ServiceName, Span)> {
+    state.applications().values().filter_map(move |owner| {
+        let (_, at) = owner.file_standby.complete?;
+        let (application, service) = data_owners::service_with_files(state, owner.id)?;
+        Some((application, service, now.since(at)))
+    })
+}
+
+/// One sentence for each standby of files that the loss of a node concerns.
+pub fn standbys_after_losing(state: &State, node: NodeId, now: Timestamp) -> Vec<String> {
+    state
+        .applications()
+        .values()
+        .filter_map(|owner| {
+            let (copy, at) = owner.file_standby.complete?;
+            let (application, service) = data_owners::service_with_files(state, owner.id)?;
+            let name = format!("`{service}` of `{}`", state.application_argument(application));
+            if copy.node == node {
+                return Some(format!("{name} would have no standby until another node has a copy."));
+            }
+
+            let command = takeover_command(state, owner.id)?;
+            let age = now.since(at).rounded();
+            (owner.data_node == Some(node))
+                .then(|| format!("{name} would wait for {command}. Its standby on node {} is {age} old.", copy.node))
+        })
+        .collect()
+}
+
+/// The problem of a standby of files, if it has one.
+pub(crate) fn file_standby_problem(state: &State, owner: &Application, now: Timestamp) -> Option<StandbyProblem> {
+    let record = &owner.file_standby;
+    if !record.is_wanted {
+        return None;
+    }
+
+    let (application, service) = data_owners::service_with_files(state, owner.id)?;
+    let name = format!("`{service}` of `{}`", state.application_argument(application));
+    let age = record.complete.map(|(_, at)| now.since(at));
+
+    if let Some(advice) = takeover_advice(state, owner)
+        && let Some(age) = age
+    {
+        let node = state.describe_node(owner.data_node?);
+        let age = age.rounded();
+        let text = format!(
+            "{name} is on {node}, which does not respond. Its standby is {age} old. \
+             Start that machine, or give up the later writes: {advice}."
+        );
+        return Some(StandbyProblem { cause: "takeover", summary: "waits for a takeover", text });
+    }
+
+    let problem = match age {
+        Some(age) if age > STANDBY_AGE_MAX => format!("is {} old", age.rounded()),
+        None if record.trouble.is_some() => "has no copy".to_owned(),
+        _ => return None,
+    };
+    let reason = file_standby_view(state, owner)?.trouble.map(|reason| format!(": {reason}"));
+    let text = format!("The standby of {name} {problem}{}.", reason.unwrap_or_default());
+    Some(StandbyProblem { cause: "standby", summary: "has a standby that is behind", text })
+}
+
+/// One text for each standby of files that is behind, or waits to take over.
+pub fn problems_of_file_standbys(state: &State, now: Timestamp) -> Vec<String> {
+    state
+        .applications()
+        .values()
+        .filter_map(|owner| file_standby_problem(state, owner, now))
+        .map(|problem| problem.text)
+        .collect()
+}

@@ -1,0 +1,69 @@
+//! The definition of an application: all that users have specified for it.
+//!
+//! ```text
+//! records ─definition─► Definition ─an operation─► Definition ─compile─► Define ─► records, and perhaps a release
+//!                            └──────────── compare ────────┘
+//! ```
+//!
+//! Operations name every field, so a new field does not compile until each of them handles it. Commands that change a
+//! single part, such as `Scale`, are compared in the same way: see `Baseline`.
+
+pub mod baseline;
+pub mod compile;
+pub mod deleted;
+pub mod document;
+pub mod operations;
+pub mod previews;
+mod release_effects;
+mod returning;
+mod risks;
+pub(crate) mod rollbacks;
+
+use common::application::ServiceSpec;
+use common::credentials::references::reveals_secret;
+use common::id::{ApplicationName, WorkspaceStub};
+use pacemaker_core::State;
+use pacemaker_core::definition::variable_name;
+use pacemaker_core::lookups::definitions::definition_of;
+use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::settings::Value;
+use pacemaker_core::releases::change::settings_of_application;
+
+/// The definition of an application; blank if it does not exist.
+pub fn definition(state: &State, workspace: &WorkspaceStub, name: &ApplicationName) -> Definition {
+    state.deployed_to(workspace, name).map(|application| definition_of(state, application)).unwrap_or_default()
+}
+
+/// True if commands have changed its settings since a release was created.
+pub fn has_changed_since(application: &Application, release: &Version) -> bool {
+    if application.current.is_some_and(|current| release.number >= current) {
+        return false;
+    }
+
+    let lacks = |service: &ServiceSpec| release.spec.services.iter().all(|spec| spec.name != service.name);
+    *settings_of_application(application) != release.settings
+        || *application.overrides() != release.overrides
+        || application.current_version().is_some_and(|current| current.workspace_secrets != release.workspace_secrets)
+        || application.attached.iter().any(lacks)
+        || application.keep.iter().any(|path| !path.is_in(&release.spec.keep))
+}
+
+/// The last release that ran other code than the current release, and did not keep crashing.
+pub fn previous_code(application: &Application) -> Option<&Version> {
+    let current = application.current_version()?;
+    let previous = application.previous.and_then(|number| application.versions.get(&number));
+    previous.into_iter().chain(application.versions.values().rev()).find(|version| {
+        !version.is_untried
+            && version.auto_rollback_reason.is_none()
+            && (&version.package, &version.manifest) != (&current.package, &current.manifest)
+    })
+}
+
+/// True for a secret, and for a plain value that looks like one.
+fn is_secret(key: &str, value: &Value) -> bool {
+    match value {
+        Value::Plain(text) => reveals_secret(variable_name(key), text),
+        Value::Secret(_) => true,
+    }
+}

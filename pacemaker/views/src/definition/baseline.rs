@@ -1,0 +1,311 @@
+//! The comparison of any command: an application as it ran before, and as it will run when the command's job is done.
+
+use common::api::backups::BackupReason;
+use common::api::comparison::{Difference, Risk};
+use common::api::definitions::Stopped;
+use common::id::{ApplicationName, Generation, JobId, VersionNumber, WorkspaceStub};
+use common::job::{JobKind, StepName};
+use common::manifest::service::PARAMETERS;
+use common::time::Timestamp;
+use pacemaker_core::State;
+use pacemaker_core::command::{ApplyContext, Command, Define, Outcome, Rejection, ReturnToPoint};
+use pacemaker_core::definition::compare::{self, Effect, Facts};
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::definition::operations::union;
+use pacemaker_core::definition::transfer;
+use pacemaker_core::lookups::backups;
+use pacemaker_core::lookups::definitions::{self, definition_of};
+use pacemaker_core::lookups::scopes::scope_names;
+use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::records::applications::{Application, VersionGoal};
+use pacemaker_core::records::definitions::{DataSource, Definition};
+use pacemaker_core::records::users::Scope;
+
+use crate::definition::release_effects::{self, ReleaseChange, unpromoted_release_note};
+use crate::definition::returning::{self, silenced_channels};
+use crate::definition::risks::{endangered_data, opened_access};
+use crate::definition::{definition, rollbacks};
+
+/// An application before a change.
+#[derive(Debug)]
+pub struct Baseline {
+    workspace: WorkspaceStub,
+    name: ApplicationName,
+    running: Definition,
+    current: Option<VersionNumber>,
+    job: Option<JobId>,
+    /// The `ReturnToPoint` command, if the change returns the application to a point.
+    returning: Option<ReturnToPoint>,
+}
+
+/// The effects that commands would have.
+#[derive(Debug)]
+pub struct Rehearsal {
+    /// The effects on all applications.
+    pub comparison: Vec<Difference>,
+    /// The effects on the application whose job the commands begin; none without a job.
+    pub of_job: Option<Vec<Difference>>,
+}
+
+impl Baseline {
+    /// Adds the applications that a command is about to change, unless `baselines` already has them.
+    pub fn record(baselines: &mut Vec<Self>, state: &State, command: &Command) {
+        if let Command::Once(once) = command {
+            return Self::record(baselines, state, &once.command);
+        }
+
+        let names_of = |scope| {
+            let (workspace, name) = scope_names(state, scope);
+            workspace.zip(name)
+        };
+        let mut subjects = Vec::new();
+        if let Some(deploy) = command.release() {
+            subjects.push((deploy.workspace.clone(), deploy.spec.application.clone()));
+        } else if let Some(message) = command.audit(state) {
+            subjects.extend(message.creates.or_else(|| names_of(message.scope)));
+        }
+        if let Command::Define(Define { operation: Operation::Transfer(DataSource::Published(original)), .. }) = command
+        {
+            subjects.extend(names_of(Scope::Application(*original)));
+        }
+
+        let returning = if let Command::ReturnToPoint(command) = command { Some(*command) } else { None };
+        for (workspace, name) in subjects {
+            if baselines.iter().any(|baseline| baseline.workspace == workspace && baseline.name.is_same(name.as_str()))
+            {
+                continue;
+            }
+
+            let application = state.deployed_to(&workspace, &name);
+            baselines.push(Self {
+                running: definition(state, &workspace, &name),
+                current: application.and_then(|application| application.current),
+                job: application.and_then(|application| application.job),
+                workspace,
+                name,
+                returning,
+            });
+        }
+    }
+
+    /// The effects of the commands that have been applied since this baseline was recorded.
+    pub fn compare(&self, state: &State, reports: &NodeReports) -> Vec<Difference> {
+        let effects = match state.deployed_to(&self.workspace, &self.name) {
+            Some(application) => self.effects(state, application, reports),
+            None => compare::differences(&self.running, &Definition::default()),
+        };
+        effects.into_iter().map(|effect| effect.on(&self.workspace, &self.name)).collect()
+    }
+
+    /// Notes about existing servers for which the manifest now names another version.
+    fn kept_versions(&self, state: &State, owner: &Application, next: &Definition) -> Vec<Effect> {
+        next.used_services()
+            .filter_map(|service| {
+                let name = &service.name;
+                let major = service.version?;
+                let present_major = state.server_of(owner.id, name)?.server_major;
+                let was_named_before =
+                    self.running.used_services().any(|old| old.name == *name && old.version == Some(major));
+                if was_named_before || present_major == Some(major) {
+                    return None;
+                }
+
+                let application = state.application_argument(owner.id);
+                let advice = match present_major {
+                    Some(present) if present > major => format!("PostgreSQL {present} cannot be downgraded"),
+                    _ => format!("run `pm service upgrade {application} {name} --to {major}`"),
+                };
+                Some(Effect::note(format!("the server of `{name}` keeps its version: {advice}"), None))
+            })
+            .collect()
+    }
+
+    fn effects(&self, state: &State, application: &Application, reports: &NodeReports) -> Vec<Effect> {
+        let new_job = state.running_job(application).map(|record| &record.job).filter(|job| Some(job.id) != self.job);
+        let started = new_job.and_then(|job| application.versions.get(&job.version_number));
+        let switches = new_job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Promote));
+        let next = if switches && started.is_some() { started } else { application.current_version() };
+
+        let mut wanted = definition_of(state, application);
+        if let Some(next) = next {
+            wanted = definitions::rolled_back(wanted, next);
+        }
+        let mut notes = self.transfer_effects(state, application, &mut wanted);
+        notes.extend(self.protection_effects(state, application, &mut wanted));
+
+        let mut effects = compare::differences(&self.running, &wanted);
+        effects.extend(repository_options(&self.running, &wanted));
+        effects.extend(notes);
+        effects.extend(self.kept_versions(state, application, &wanted));
+
+        // The rules of commands apply at once, and stay if the release fails.
+        let meanwhile = Definition { access: wanted.access.clone(), ..self.running.clone() };
+        effects.extend(union(opened_access(&self.running, &wanted), opened_access(&self.running, &meanwhile)));
+        effects.extend(endangered_data(&self.running, &wanted, &state.application_argument(application.id)));
+
+        let current = self.current.and_then(|number| application.versions.get(&number));
+        if let Some(current) = current
+            && let Some(next) = next
+        {
+            let change = ReleaseChange { state, application, current, next };
+            let starting = started.filter(|version| version.goal == VersionGoal::Running || switches);
+            let start = ReleaseChange { next: starting.unwrap_or(next), ..change };
+            if self.returning.is_none() {
+                effects.extend(rollbacks::revived_secrets(&start));
+            }
+            if self.returning.is_none_or(|command| command.keeps_data) {
+                effects.extend(rollbacks::migrated_data(&start));
+            }
+
+            effects.extend(start.undeployed_files());
+            effects.extend(change.written_files(&self.running, reports));
+            if switches {
+                effects.extend(change.switch_effects());
+            } else if new_job.is_some_and(|job| job.kind == JobKind::Deploy) {
+                effects.extend(started.map(unpromoted_release_note));
+            }
+        }
+
+        effects
+    }
+
+    /// The effects that only a protected application has.
+    fn protection_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
+        let mut effects = match self.returning {
+            Some(command) => returning::return_effects(state, application, command, &self.running, wanted),
+            None => Vec::new(),
+        };
+        if application.protection.is_some() {
+            effects.extend(silenced_channels(&self.running, wanted));
+        }
+        effects
+    }
+
+    /// Completes `wanted` with what follows a copy of data, and describes that copy.
+    fn transfer_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
+        let mut effects = self.original_effects(state, application, wanted);
+        effects.extend(self.target_effects(state, application, wanted));
+        effects
+    }
+
+    /// The part of `transfer_effects` for an application that is being published.
+    fn original_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if !release_effects::is_being_published(state, application.id) {
+            return effects;
+        }
+
+        wanted.domains.clear();
+        wanted.stopped = self.running.stopped.or(Some(Stopped::Background));
+        if application.protection.is_some() {
+            let text = "its domains go to the copy, which does not get its protection";
+            effects.push(Effect::note(text, Some(Risk::LosesData)));
+        }
+
+        let copied = backups::copied_services(state, application);
+        if !copied.is_empty() {
+            effects
+                .push(Effect::note("it stops while its data is copied, and requests wait", Some(Risk::RequestsWait)));
+        }
+        for service in wanted.used_services() {
+            if service.plugin.as_str() != PARAMETERS && !copied.contains(&service.name) {
+                let text = format!("the data of `{}` cannot be copied", service.name);
+                effects.push(Effect::note(text, Some(Risk::LosesData)));
+            }
+        }
+
+        if wanted.repository.is_some() {
+            effects.push(Effect::note("its repository stays connected to it, not to the copy", None));
+        }
+        effects
+    }
+
+    /// The part of `transfer_effects` for the application that gets the data.
+    fn target_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        let Some(transfer) = state.transfers().get(&application.id).filter(|transfer| Some(transfer.job) != self.job)
+        else {
+            return effects;
+        };
+
+        wanted.stopped = transfer.on_success;
+        if let DataSource::Published(original) = transfer.source
+            && let Some(original) = state.applications().get(&original)
+        {
+            wanted.domains.extend(definition_of(state, original).domains);
+            if self.current.is_some() {
+                effects.push(Effect::note(
+                    "this replaces its release and its data, but not its access rules",
+                    Some(Risk::LosesData),
+                ));
+            }
+        }
+
+        if transfer.source == DataSource::FinalBackups {
+            let without_backup = wanted.used_services().filter(|service| {
+                service.has_data()
+                    && transfer::backup_for(state, application.id, &service.name, BackupReason::Deletion).is_none()
+            });
+            effects.extend(without_backup.map(|service| {
+                Effect::note(format!("`{}` has no backup, and starts empty", service.name), Some(Risk::LosesData))
+            }));
+        }
+
+        let routes = wanted
+            .types()
+            .flat_map(|spec| &spec.rules.routes)
+            .filter_map(|route| Some((&route.path, route.application.as_ref()?)));
+        let dead_routes = routes.filter(|(_, target)| state.deployed_to(&self.workspace, target).is_none());
+        effects.extend(dead_routes.map(|(path, target)| {
+            Effect::note(format!("{path} leads to `{target}`, which is not in this workspace"), None)
+        }));
+
+        effects
+    }
+}
+
+/// Applies commands to this copy of the state. Returns their effects.
+///
+/// # Errors
+/// The first refusal.
+pub fn rehearse(
+    mut state: State,
+    commands: &[Command],
+    now: Timestamp,
+    reports: &NodeReports,
+) -> Result<Rehearsal, Rejection> {
+    let mut baselines = Vec::new();
+    let mut outcome = Outcome::Done;
+    for command in commands {
+        Baseline::record(&mut baselines, &state, command);
+        outcome = apply_next(&mut state, command, now)?;
+    }
+
+    let comparison: Vec<Difference> = baselines.iter().flat_map(|baseline| baseline.compare(&state, reports)).collect();
+    let Outcome::Job { application, .. } = outcome else {
+        return Ok(Rehearsal { comparison, of_job: None });
+    };
+
+    // The viewers of a job must not learn about another workspace.
+    let (workspace, _) = scope_names(&state, Scope::Application(application));
+    let visible = comparison.iter().filter(|effect| Some(&effect.workspace) == workspace.as_ref());
+    Ok(Rehearsal { of_job: Some(visible.cloned().collect()), comparison })
+}
+
+/// Applies a command to a copy of the state, as if it were the next in the log.
+///
+/// # Errors
+/// As [`apply`](Self::apply).
+pub fn apply_next(state: &mut State, command: &Command, now: Timestamp) -> Result<Outcome, Rejection> {
+    let index = Generation(state.applied().0.saturating_add(1));
+    state.apply(command, &ApplyContext { now, index })
+}
+
+/// The options of the repository that differ. They are not among the `differences`, whose summary is stored, and
+/// so must be the same in older agents.
+fn repository_options(definition: &Definition, wanted: &Definition) -> Vec<Effect> {
+    match (&definition.repository, &wanted.repository) {
+        (Some(old), Some(new)) => compare::compare(Facts::of_repository(old), Facts::of_repository(new)),
+        (None, _) | (_, None) => Vec::new(),
+    }
+}

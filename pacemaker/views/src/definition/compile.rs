@@ -1,0 +1,191 @@
+//! Derives what runs from a definition: the manifest, then the overrides, services and kept paths.
+//!
+//! The proposer does this. Programs of different versions may read a manifest differently, so the log has the result.
+
+use common::application::image::{is_reference, repository};
+use common::application::keep::KeptPath;
+use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::manifest::overrides::{Overrides, canonical_key};
+use common::manifest::{self, CheckedManifest, Notice};
+use common::protocol::Feature;
+use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
+use pacemaker_core::State;
+use pacemaker_core::command::{Define, Rejection, RejectionCode};
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::definition::invalid;
+use pacemaker_core::records::definitions::Definition;
+
+use crate::definition;
+use crate::nodes::offers;
+use crate::toolchains::{self, Inheritance};
+
+/// The command that gives an application a definition. Images whose tags are new must still be pinned.
+///
+/// # Errors
+/// If the parts of the definition conflict.
+pub fn define(
+    state: &State,
+    workspace: &WorkspaceStub,
+    name: &ApplicationName,
+    mut wanted: Definition,
+    operation: Operation,
+) -> Result<Define, Rejection> {
+    let before = definition::definition(state, workspace, name);
+    let has_new_paths = wanted.keep.iter().any(|path| !before.keep.contains(path) && !path.is_in(before.kept_paths()));
+    let is_changed = has_new_paths
+        || wanted.code != before.code
+        || wanted.overrides != before.overrides
+        || wanted.services != before.services;
+    if is_changed && operation != Operation::Prepare {
+        compile(state, workspace, &mut wanted, before.kept_paths())?;
+    }
+
+    Ok(Define {
+        workspace: workspace.clone(),
+        application: name.clone(),
+        before: Box::new(before),
+        wanted: Box::new(wanted),
+        operation,
+        cron_key: None,
+        observation: None,
+    })
+}
+
+/// Derives the spec of a definition's code again. Only a deployment stops keeping a path, so `kept_paths` stay.
+fn compile(
+    state: &State,
+    workspace: &WorkspaceStub,
+    definition: &mut Definition,
+    kept_paths: &[KeptPath],
+) -> Result<(), Rejection> {
+    let Some(code) = &mut definition.code else {
+        return Ok(());
+    };
+
+    let mut spec = read_manifest(&code.manifest, &definition.overrides)?.spec;
+    for new in &mut spec.instance_types {
+        if let Some(old) = code.spec.instance_types.iter().find(|old| old.name == new.name) {
+            new.pin_like(old);
+        }
+    }
+
+    if !spec.store_volumes() {
+        return Err(invalid("a service has the name that the volumes need"));
+    }
+    spec.add_services(&definition.services);
+    if !state.supports(Feature::Toolchains) {
+        spec.services.iter_mut().for_each(|service| service.version = None);
+    }
+
+    let previous_tools: Vec<_> = code.spec.tools().into_iter().cloned().collect();
+    toolchains::fit_tools(state, &mut spec, &previous_tools, Inheritance::SamePackage);
+    if code.spec.fetched_languages().next().is_some() {
+        offers::fetch_missing_languages(state, &mut spec);
+    }
+
+    drop_hostnames(state, workspace, &mut spec);
+    spec.add_kept_paths(&[&code.spec.keep, kept_paths, &definition.keep].concat()).map_err(invalid)?;
+    if code.spec.overlaps_on_uploads() {
+        spec.allow_overlap_on_uploads();
+    }
+
+    *code.spec = spec;
+    Ok(())
+}
+
+/// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in
+/// all workspaces. A preview loses them too, because they belong to the application that the pull request changes.
+pub(crate) fn drop_hostnames(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) -> Option<Notice> {
+    let record = state.workspace_by_stub(workspace)?;
+    if !record.policy.forbids_domains && !record.tags.contains_key(PREVIEW_OF) {
+        return None;
+    }
+
+    let dropped: usize = spec
+        .instance_types
+        .iter_mut()
+        .map(|instance_type| {
+            instance_type.hostnames.drain(..).count().saturating_add(instance_type.rules.tcp.drain(..).count())
+        })
+        .sum();
+
+    (dropped > 0 && record.policy.forbids_domains).then(|| {
+        let message = format!(
+            "workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports \
+             are left out"
+        );
+        Notice::general(HOSTNAMES_KEY, message)
+    })
+}
+
+/// Reads a manifest that is valid by itself, with overrides.
+///
+/// # Errors
+/// If the overrides do not fit the manifest.
+pub fn read_manifest(text: &str, overrides: &Overrides) -> Result<CheckedManifest, Rejection> {
+    manifest::parse_with(text, overrides).map_err(|faults| {
+        let faults: Vec<String> = faults.iter().map(|fault| format!("`{}`: {}", fault.path, fault.message)).collect();
+        invalid(format!("the values of `pm set` do not fit the manifest: {}", faults.join("; ")))
+    })
+}
+
+/// Overrides a key of the manifest. Without a value, removes the override.
+///
+/// # Errors
+/// If the key cannot be overridden, or the type does not exist.
+pub fn set_key(
+    definition: &mut Definition,
+    instance_type: &InstanceTypeName,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), Rejection> {
+    let key = canonical_key(key, value.unwrap_or_default()).map_err(invalid)?;
+    if value.is_some() && !definition.overrides.contains_key(instance_type) {
+        check_type(definition, instance_type)?;
+    }
+
+    let values = definition.overrides.entry(instance_type.clone()).or_default();
+    match value {
+        Some(value) => values.insert(key, value.to_owned()),
+        None => values.remove(&key),
+    };
+    definition.overrides.retain(|_, values| !values.is_empty());
+    Ok(())
+}
+
+pub(super) fn check_type(definition: &Definition, name: &InstanceTypeName) -> Result<(), Rejection> {
+    if definition.code.is_none() || definition.instance_type(name).is_some() {
+        return Ok(());
+    }
+
+    let names: Vec<&str> = definition.types().map(|spec| spec.name.as_str()).collect();
+    Err(RejectionCode::InstanceTypeNotFound
+        .with(format!("there is no instance type `{name}`; the application has {}", names.join(", "))))
+}
+
+/// The types that run the repository of an image, or else the only type with an image from a registry.
+pub fn types_for_image(definition: &Definition, image: &str) -> Vec<InstanceTypeName> {
+    let mut types: Vec<_> = definition.types().filter_map(|spec| Some((&spec.name, spec.image_reference()?))).collect();
+    if types.len() > 1 {
+        types.retain(|(_, reference)| repository(reference) == repository(image));
+    }
+    types.into_iter().map(|(name, _)| name.clone()).collect()
+}
+
+/// Replaces the image of a type, and nothing else.
+///
+/// # Errors
+/// If the name is not valid, or the type runs no image from a registry.
+pub fn set_image(definition: &mut Definition, instance_type: &InstanceTypeName, image: &str) -> Result<(), Rejection> {
+    if !is_reference(image) {
+        return Err(invalid(format!("`{image:.100}` is not the name of an image")));
+    }
+
+    let refusal = || invalid(format!("`{instance_type}` runs no image from a registry"));
+    let code = definition.code.as_mut().ok_or_else(refusal)?;
+    code.manifest = manifest::with_image(&code.manifest, instance_type, image).ok_or_else(refusal)?;
+    code.package = None;
+    code.spec.instance_types.iter_mut().filter(|spec| spec.name == *instance_type).for_each(InstanceTypeSpec::unpin);
+    Ok(())
+}

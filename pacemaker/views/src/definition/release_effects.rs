@@ -1,0 +1,172 @@
+//! The effects of replacing instances, which no definition shows: on requests, and on the files that they have written.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::comparison::Risk;
+use common::id::{ApplicationId, InstanceTypeName};
+use common::size::ByteSize;
+use pacemaker_core::State;
+use pacemaker_core::definition::compare::Effect;
+use pacemaker_core::deployment::found_data;
+use pacemaker_core::lookups::{kept_paths, releases};
+use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::definitions::{DataSource, Definition};
+
+use crate::definition::risks::argument;
+use crate::routes::{self, rules};
+
+/// The note about a release that is deployed without being promoted.
+pub(super) fn unpromoted_release_note(version: &Version) -> Effect {
+    let text = if version.types().any(|spec| spec.exclusive && spec.is_public()) {
+        "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
+    } else {
+        "the new release starts next to the current one, which stays as it is"
+    };
+    Effect::note(text, None)
+}
+
+/// The current release of an application and the next release, which may be the same.
+#[derive(Clone, Copy)]
+pub(super) struct ReleaseChange<'a> {
+    pub(super) state: &'a State,
+    pub(super) application: &'a Application,
+    pub(super) current: &'a Version,
+    pub(super) next: &'a Version,
+}
+
+impl ReleaseChange<'_> {
+    /// The effects of making the next release current.
+    pub(super) fn switch_effects(&self) -> Vec<Effect> {
+        let Self { state, application, current, next } = self;
+        let untouched = releases::untouched_types(state, current, next);
+
+        let mut notes: Vec<String> = untouched.iter().map(|name| format!("`{name}` keeps running")).collect();
+        if next.is_restart() {
+            notes.push("all instances are replaced".to_owned());
+        }
+        let changes_quantity =
+            next.quantities.iter().any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new));
+        if next.change.is_none() && changes_quantity {
+            notes.push("to let `pm scale` decide for all releases, remove `quantity` from the manifest".to_owned());
+        }
+
+        let application_name = state.application_argument(application.id);
+        notes.extend(routes::unserved_domains(application, next).map(|(name, instance_type)| {
+            format!(
+                "`{name}` leads nowhere, because the application has no instance type `{instance_type}` now; \
+                 choose another with `pm domain add {application_name} {name} --type TYPE`"
+            )
+        }));
+        let trial = application.rules.trial.filter(|trial| trial.version != next.number);
+        notes.extend(trial.map(|trial| format!("release {} loses its weight, and stops", trial.version)));
+        if application.rules.maintenance.is_some() {
+            notes.push("maintenance stays on, so visitors do not get the new release".to_owned());
+        }
+        if !state.transfers().contains_key(&application.id) && application.procedure.is_none() {
+            notes.extend(rules::describe_stopped(state, application));
+        }
+
+        let mut effects: Vec<_> = notes.into_iter().map(|text| Effect::note(text, None)).collect();
+        let has_downtime = next.types().any(|spec| {
+            spec.exclusive && spec.is_public() && !untouched.contains(&spec.name) && !application.has_stopped(spec)
+        });
+        if has_downtime {
+            effects.push(Effect::note(
+                "requests wait while the old instances stop and the new ones start",
+                Some(Risk::RequestsWait),
+            ));
+        }
+        effects
+    }
+
+    /// The changes in directories of the source that only filled their volume at its first start.
+    pub(super) fn undeployed_files(&self) -> Vec<Effect> {
+        let is_deployment = self.next.is_untried;
+        if !is_deployment {
+            return Vec::new();
+        }
+
+        let changed = self.next.seeds.iter().filter_map(|(directory, entries)| {
+            let before = self.current.seeds.get(directory)?;
+            let names: BTreeSet<&String> = before.keys().chain(entries.keys()).collect();
+            let paths: Vec<String> = names
+                .into_iter()
+                .filter(|name| before.get(*name) != entries.get(*name))
+                .map(|name| format!("`{directory}/{name}`"))
+                .collect();
+            (!paths.is_empty()).then(|| paths.join(", "))
+        });
+
+        let texts = changed.map(|paths| {
+            format!(
+                "the changes to {paths} are not deployed, because the volume has its own files by now: \
+                 add `:ro` to the mount to deploy them each time"
+            )
+        });
+        texts.map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
+    }
+
+    /// The files outside of kept paths that replaced, removed or published instances have written.
+    pub(super) fn written_files(&self, running: &Definition, reports: &NodeReports) -> Vec<Effect> {
+        let Self { state, application, current, next } = self;
+        let untouched = releases::untouched_types(state, current, next);
+        let is_affected = |instance_type: &InstanceTypeName| {
+            let is_replaced = current.number != next.number && !untouched.contains(instance_type);
+            let is_scaled_down = next.quantities.get(instance_type) < running.quantities.get(instance_type);
+            is_replaced || is_scaled_down || is_being_published(state, application.id)
+        };
+
+        // A job keeps the data that it finds only after its build, so predict those paths from the nodes' reports.
+        let reported = |id, node| reports.usage_of(id, node)?.data_paths.clone();
+        let results = kept_paths::last_instances(state, application, current, next)
+            .into_iter()
+            .map(|(id, node)| (id, node, reported(id, node)));
+        let found_data = found_data::found_data(state, application, next, results.collect());
+        let found_paths = found_data.map(|data| data.paths).unwrap_or_default();
+
+        let mut lost_bytes = BTreeMap::<&str, u64>::new();
+        let mut writers = BTreeSet::new();
+        for instance in state.instances_of(current).filter(|instance| is_affected(&instance.instance_type)) {
+            let usage = reports.usage_of(instance.id, instance.node);
+            for files in usage.into_iter().flat_map(|usage| &usage.unkept) {
+                if next.spec.persists(&files.path) {
+                    writers.insert(instance.node);
+                } else if found_paths.iter().all(|path| path.to_string() != files.path) {
+                    let bytes = lost_bytes.entry(&files.path).or_default();
+                    *bytes = bytes.saturating_add(files.bytes);
+                }
+            }
+        }
+        writers.retain(|node| Some(*node) != application.data_node);
+
+        let mut texts: Vec<_> = writers
+            .iter()
+            .map(|node| {
+                format!(
+                    "only the files on one node are carried over, not those on node {node}: \
+                     `pm app exec` can copy them first"
+                )
+            })
+            .collect();
+        if !lost_bytes.is_empty() {
+            let (sizes, paths): (Vec<_>, Vec<_>) = lost_bytes
+                .iter()
+                .map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path)))
+                .unzip();
+            texts.push(format!(
+                "the instances have written {}, which the new ones do not get: \
+                 `pm keep {} {}` keeps these files, also within a week afterwards",
+                sizes.join(", "),
+                state.application_argument(application.id),
+                paths.join(" ")
+            ));
+        }
+
+        texts.into_iter().map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
+    }
+}
+
+pub(super) fn is_being_published(state: &State, id: ApplicationId) -> bool {
+    state.transfers().values().any(|transfer| transfer.source == DataSource::Published(id))
+}

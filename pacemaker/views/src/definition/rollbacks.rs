@@ -1,0 +1,90 @@
+//! The risks of going back to an earlier release: its secrets return, and its code meets newer data.
+
+use common::api::comparison::{Difference, Risk};
+use common::job::{Job, JobKind};
+use pacemaker_core::definition::compare::{self, Effect};
+use pacemaker_core::lookups::definitions::{self, definition_of};
+use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::users::PLATFORM;
+use pacemaker_core::{State, managed_servers};
+
+use crate::definition::release_effects::ReleaseChange;
+use crate::definition::risks::{revived_keys, revived_secret};
+
+pub(super) fn revived_secrets(change: &ReleaseChange<'_>) -> Vec<Effect> {
+    let advice = if change.next.is_untried { "" } else { ": `pm rollback --code-only` keeps today's settings" };
+    let keys = revived_keys(change.application, change.current, change.next);
+    keys.iter().map(|key| revived_secret(key, advice)).collect()
+}
+
+/// The warning if the next release has code that last ran before a safe update.
+pub(super) fn migrated_data(change: &ReleaseChange<'_>) -> Option<Effect> {
+    let ReleaseChange { state, application, current, next } = *change;
+    let has_same_code =
+        |version: &&Version| version.source == next.source && version.spec.image_sources() == next.spec.image_sources();
+    let last_use = application
+        .versions
+        .values()
+        .filter(|version| !version.is_untried)
+        .filter(has_same_code)
+        .map(|version| version.number)
+        .max()?;
+    let (update, set) =
+        application.update_sets.iter().find(|(update, _)| last_use < **update && **update <= current.number)?;
+
+    let has_backup = application
+        .backups
+        .values()
+        .flat_map(|backups| &backups.kept)
+        .any(|backup| backup.set.is_some_and(|backup_set| backup_set.number == *set));
+    let remedy = if has_backup {
+        let name = state.application_argument(application.id);
+        format!(
+            "`pm service restore {name} --all={set}` also goes back to the data from before it, without what was \
+             written since"
+        )
+    } else {
+        "the backup from before it has been deleted".to_owned()
+    };
+
+    let text = format!("the older code gets the data as the update to release {update} has left it: {remedy}");
+    Some(Effect::note(text, Some(Risk::LosesData)))
+}
+
+/// The reason why the platform has rolled a release back, and the secrets that this has revived.
+pub(crate) fn describe_auto_rollback(state: &State, application: &Application, version: &Version) -> Option<String> {
+    let reason = version.auto_rollback_reason.as_ref()?;
+    let restored = application.current_version().filter(|current| current.number < version.number);
+    let keys = restored.map_or_else(Vec::new, |restored| revived_keys(application, version, restored));
+    if keys.is_empty() {
+        return Some(reason.clone());
+    }
+
+    Some(format!(
+        "{reason}. These secrets have their earlier values again: `{}`. Replace them with `pm env set {} NAME`",
+        keys.join("`, `"),
+        state.application_argument(application.id)
+    ))
+}
+
+/// The comparison of an automatic rollback, which no request has asked for. None for other jobs.
+pub(crate) fn automatic_comparison(state: &State, job: &Job) -> Option<Vec<Difference>> {
+    if job.kind != JobKind::Rollback || job.by.as_deref() != Some(PLATFORM) {
+        return None;
+    }
+
+    let application = state.applications().get(&job.application)?;
+    let restored = application.versions.get(&job.version_number)?;
+    let failed = application
+        .versions
+        .values()
+        .rfind(|version| version.created <= job.created && version.auto_rollback_reason.is_some())?;
+
+    let definition_with = |release| definitions::rolled_back(definition_of(state, application), release);
+    let mut effects = compare::differences(&definition_with(failed), &definition_with(restored));
+    let keys = revived_keys(application, failed, restored);
+    effects.extend(keys.iter().map(|key| revived_secret(key, "")));
+
+    let workspace = managed_servers::stub_of(state, application.workspace).ok()?;
+    Some(effects.into_iter().map(|effect| effect.on(&workspace, &application.name)).collect())
+}

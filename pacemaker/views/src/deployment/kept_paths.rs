@@ -1,0 +1,208 @@
+//! The paths that a deployment keeps in addition to its manifest's, and the checks before any path is kept.
+
+use common::application::ServiceSpec;
+use common::application::keep::{self, KeptPath};
+use common::assignment::DISK_RESERVE_BYTES;
+use common::id::{ApplicationId, NodeId};
+use common::manifest::service::{self, MYSQL, POSTGRES};
+use common::protocol::{Feature, ProtocolVersion};
+use common::size::ByteSize;
+use common::suggestions::PLAN;
+use pacemaker_core::State;
+use pacemaker_core::command::Rejection;
+use pacemaker_core::definition::invalid;
+use pacemaker_core::lookups::{kept_paths, service_kinds};
+use pacemaker_core::node_reports::NodeReports;
+
+use crate::deployment::draft::Draft;
+
+/// The reasons not to keep paths that no user has asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    NotUpgraded,
+    Database,
+    SeveralMachines,
+}
+
+impl Obstacle {
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::NotUpgraded => "some nodes run an older `pm`",
+            Self::Database => "the application has a database",
+            Self::SeveralMachines => "the application runs on several machines",
+        }
+    }
+}
+
+fn refusal(reason: impl std::fmt::Display) -> Rejection {
+    invalid(format!("The path cannot be kept: {reason}."))
+}
+
+/// Refuses a release whose volumes would miss the kept directories that they are named after.
+fn check_inheritance(draft: &Draft<'_>) -> Result<(), Rejection> {
+    if draft.spec.inherited_paths(draft.before.kept_paths()).is_empty() {
+        return Ok(());
+    }
+    if !draft.request.options.promote {
+        return Err(invalid("kept files become volumes only in a safe update: leave out --no-promote".to_owned()));
+    }
+    let reports = draft.surroundings.reports;
+    let node = draft.application.data_node;
+    check_hearts_keep(draft.state, reports, Feature::InheritedVolumes, node)
+}
+
+/// Keeps the paths of `pm keep`, and the `suggested` paths unless the application is better off without them.
+pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Result<(), Rejection> {
+    let state = draft.state;
+    let reports = draft.surroundings.reports;
+    let current_paths = draft.before.kept_paths().to_vec();
+
+    // A kept path stays kept, or its data would vanish. A published application brings its files along.
+    let is_published = draft.request.options.source.settings_of().is_some();
+    let (already_kept, mut new): (Vec<_>, Vec<_>) =
+        suggested.iter().cloned().partition(|path| is_published || path.is_in(&current_paths));
+
+    let is_first = draft.application.current.is_none();
+    let mut obstacle = obstacle(draft);
+    if is_first && has_suggested_database(draft) && obstacle == Some(Obstacle::Database) {
+        // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
+        new.retain(|path| !path.is_database());
+        obstacle = None;
+    }
+
+    draft.spec.add_kept_paths(&[draft.wanted.keep.clone(), already_kept].concat()).map_err(refusal)?;
+    if draft.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
+        check_hearts_keep_paths(state, reports, &draft.spec.keep, None)?;
+    }
+    check_inheritance(draft)?;
+
+    new.retain(|path| !path.is_in(&draft.spec.keep));
+    let protocol = common_protocol(state, reports);
+    if new.iter().any(|path| !protocol.supports(path.feature())) {
+        obstacle = obstacle.or(Some(Obstacle::NotUpgraded));
+    }
+    let keeps_new = !new.is_empty() && obstacle.is_none();
+    if keeps_new {
+        draft.spec.add_kept_paths(&new).map_err(refusal)?;
+    }
+
+    let had_overlap = draft.application.current_or_newest().is_some_and(|version| version.spec.overlaps_on_uploads());
+    let gets_overlap = is_first && keeps_new && state.supports(Feature::Overlap);
+    if had_overlap || gets_overlap {
+        draft.spec.allow_overlap_on_uploads();
+    }
+
+    if draft.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
+        check_space_to_keep(state, reports, draft.application.id)?;
+    }
+    if !new.is_empty() {
+        draft.add_notice(keep::KEY, describe_decision(draft, &new, obstacle));
+    }
+
+    Ok(())
+}
+
+/// True if the project's files reference a database, or another workspace has both the database and the paths.
+fn has_suggested_database(draft: &Draft<'_>) -> bool {
+    // A plan suggests no database that a failed deployment has added.
+    let is_planned = draft.spec.instance_types.iter().any(|spec| spec.env.contains_key(PLAN));
+    is_planned || !draft.request.options.suggested_services.is_empty() || draft.request.content.package.is_some()
+}
+
+fn obstacle(draft: &Draft<'_>) -> Option<Obstacle> {
+    let is_database = |spec: &ServiceSpec| {
+        let kind = service_kinds::kind_of(draft.state, draft.application.id, spec);
+        let plugin = kind.as_ref().unwrap_or(&spec.plugin).as_str();
+        [POSTGRES, MYSQL].contains(&service::server(plugin).map_or(plugin, |server| server.shared))
+    };
+
+    if !draft.state.supports(Feature::KeptPaths) {
+        return Some(Obstacle::NotUpgraded);
+    }
+    if draft.spec.services.iter().any(is_database) || draft.wanted.variables.contains_key("DATABASE_URL") {
+        return Some(Obstacle::Database);
+    }
+    if kept_paths::nodes_of_writers(draft.state, &draft.application).len() > 1 {
+        return Some(Obstacle::SeveralMachines);
+    }
+    None
+}
+
+fn describe_decision(draft: &Draft<'_>, new: &[KeptPath], obstacle: Option<Obstacle>) -> String {
+    let paths = keep::describe(new);
+    let cost = draft.spec.cost_notice();
+    if let Some(obstacle) = obstacle {
+        return format!("not keeping {paths}, because {}; `pm keep` overrides this", obstacle.describe());
+    }
+    format!("keeping {paths} from now on, so later releases do not replace the files there: {cost}")
+}
+
+fn live_hearts<'a>(state: &'a State, reports: &'a NodeReports) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
+    reports
+        .hearts
+        .iter()
+        .map(|(node, heart)| (*node, heart.report.protocol))
+        .filter(|(node, _)| !state.is_silent(*node))
+}
+
+/// The newest protocol version that every pacemaker and every live heart has.
+pub fn common_protocol(state: &State, reports: &NodeReports) -> ProtocolVersion {
+    live_hearts(state, reports).map(|(_, protocol)| protocol).fold(state.protocol(), Ord::min)
+}
+
+/// Refuses to keep paths while a live heart lacks a feature. With `only`, no other node counts.
+///
+/// # Errors
+/// Names the node.
+fn check_hearts_keep(
+    state: &State,
+    reports: &NodeReports,
+    feature: Feature,
+    only: Option<NodeId>,
+) -> Result<(), Rejection> {
+    for (node, protocol) in live_hearts(state, reports) {
+        if only.is_none_or(|only| only == node) && !protocol.supports(feature) {
+            return Err(refusal(format!("node {node} runs an older `pm`, which ignores `keep`: upgrade it first")));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to keep these paths while a live heart lacks the feature that they need.
+///
+/// # Errors
+/// Names the node.
+pub fn check_hearts_keep_paths(
+    state: &State,
+    reports: &NodeReports,
+    paths: &[KeptPath],
+    only: Option<NodeId>,
+) -> Result<(), Rejection> {
+    let feature = Feature::newest(paths.iter().map(|path| Some(path.feature())));
+    check_hearts_keep(state, reports, feature.unwrap_or(Feature::KeptPaths), only)
+}
+
+/// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
+///
+/// # Errors
+/// Names the node.
+pub fn check_space_to_keep(state: &State, reports: &NodeReports, id: ApplicationId) -> Result<(), Rejection> {
+    let Some(current) = state.current_version_of(id) else {
+        return Ok(());
+    };
+
+    for (node, heart) in &reports.hearts {
+        let writers = heart.report.instances.iter().filter(|instance| current.instances.contains(&instance.id));
+        let unkept = writers.flat_map(|instance| &instance.usage).flat_map(|usage| &usage.unkept);
+        let needed = unkept.map(|files| files.bytes).fold(0, u64::saturating_add);
+        if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES) {
+            return Err(refusal(format!(
+                "a copy of the {} that its instances have written does not fit on node {node}: \
+                 free some disk space there",
+                ByteSize(needed)
+            )));
+        }
+    }
+
+    Ok(())
+}

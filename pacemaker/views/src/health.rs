@@ -1,0 +1,76 @@
+//! Health as visitors experience it, without any configuration.
+//!
+//! - `pages`: a release whose front page has broken does not become current.
+//! - `watch`: a release whose requests fail afterwards is rolled back.
+//! - `hung`: an instance that has stopped answering is restarted.
+//! - `condition`: the state that all views show.
+//!
+//! The rules are here. The leader's duties send the requests, through the hearts, and record the results.
+
+pub mod condition;
+pub(crate) mod databases;
+pub mod hung;
+pub mod pages;
+pub mod watch;
+
+use common::assignment::InstanceTrouble;
+use common::id::InstanceTypeName;
+use common::node::Node;
+use common::routing_table::Backend;
+use common::time::Span;
+use pacemaker_core::State;
+use pacemaker_core::health::pages::has_pages;
+use pacemaker_core::instances::leases;
+use pacemaker_core::node_reports::NodeReports;
+use pacemaker_core::records::applications::Version;
+use pacemaker_core::records::instances::Instance;
+use pacemaker_core::routes::table::{self, serving_instances};
+
+use crate::crons::calls;
+
+/// An instance from which the leader can request pages.
+#[derive(Clone, Debug)]
+pub struct PageSource {
+    /// The instance.
+    pub backend: Backend,
+    /// The instance's type.
+    pub instance_type: InstanceTypeName,
+    /// The instance's node.
+    pub node: Node,
+    /// The hostname that visitors use.
+    pub host: String,
+}
+
+fn page_source(state: &State, instance: &Instance) -> Option<PageSource> {
+    let application = state.applications().get(&instance.application)?;
+    let (version, spec) = leases::type_of(state, instance).filter(|(_, spec)| has_pages(spec))?;
+
+    // A framework may accept the real domain, and refuse the generated hostname.
+    let domain = application
+        .domains
+        .iter()
+        .filter(|(_, instance_type)| **instance_type == spec.name)
+        .map(|(name, _)| name)
+        .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+
+    Some(PageSource {
+        backend: table::backend(state, instance, spec)?,
+        instance_type: spec.name.clone(),
+        node: state.node(instance.node)?.clone(),
+        host: domain.map(ToString::to_string).or_else(|| calls::internal_host(state, application, version, spec))?,
+    })
+}
+
+/// An instance that serves a type in a release.
+fn source_in(state: &State, version: &Version, name: &InstanceTypeName) -> Option<PageSource> {
+    page_source(state, serving_instances(state, version, version.instance_type(name)?).first()?)
+}
+
+fn troubles(reports: &NodeReports) -> impl Iterator<Item = &InstanceTrouble> {
+    // The last report of a dead router stays, so only recent reports count.
+    reports
+        .routers
+        .values()
+        .filter(|router| reports.now.since(router.at) < Span::seconds(5))
+        .flat_map(|router| &router.report.troubles)
+}

@@ -1,0 +1,4 @@
+//! UNDOCUMENTED
+
+pub mod images;
+pub mod programs;

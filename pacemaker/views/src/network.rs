@@ -1,0 +1,6 @@
+//! UNDOCUMENTED
+
+pub mod address_records;
+pub mod firewall;
+pub(crate) mod peers;
+pub mod tunnels;

@@ -1,0 +1,16 @@
+//! Notifications: one message for each problem, and one when it is over.
+//!
+//! ```text
+//! state, machines, statistics ──► alerts ──NoteIncidents──► each channel's outbox ──sent──► NoteDelivery
+//! ```
+//! An `Alert` is a problem that exists now. The leader finds the alerts again and again, and records only the
+//! differences. Messages are in the log before they are sent, so a new leader continues where the previous leader
+//! stopped.
+
+mod alert;
+pub mod alerts;
+pub mod channels;
+pub mod endings;
+pub mod figures;
+pub mod held;
+pub mod reminder;

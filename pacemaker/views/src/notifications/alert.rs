@@ -1,0 +1,21 @@
+//! UNDOCUMENTED
+
+use common::id::ApplicationId;
+use pacemaker_core::State;
+use pacemaker_core::notifications::alert::Alert;
+use pacemaker_core::records::users::Scope;
+
+/// An alert about an application, or about the application that uses a managed server.
+pub(super) fn alert(state: &State, id: ApplicationId, cause: &str, summary: &str, text: &str) -> Option<Alert> {
+    let served = state.applications().get(&id)?.serves.as_ref();
+    let owner = served.map_or(id, |served| served.application);
+    let (name, workspace) = state.application_name(owner)?;
+    let part = served.map_or_else(String::new, |served| format!("database {} ", served.service));
+    let cause = cause_of(id, cause);
+    let title = format!("{workspace}/{name}: {part}{summary}");
+    Some(Alert::new(Scope::Application(owner), cause, &title, text))
+}
+
+pub(crate) fn cause_of(application: ApplicationId, part: &str) -> String {
+    format!("application/{application}/{part}")
+}

@@ -1,0 +1,76 @@
+//! Announces commits that are not live, in words that viewers may read.
+
+use common::forge::held::HeldCommit;
+use common::forge::held::HoldCause::{
+    FailedChecks, FailedDeployment, ForcePush, RefusedToken, Renamed, Rollback, Unreadable, Waiting,
+};
+use common::id::ApplicationId;
+use pacemaker_core::State;
+use pacemaker_core::notifications::alert::Alert;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::repositories::{BRANCH, FetchRecord};
+
+use crate::notifications::alert;
+use crate::repositories::held::held_commit;
+
+/// `held::held_commit` without the repository's address and errors, which only developers may see.
+pub fn redacted_held_commit(state: &State, id: ApplicationId) -> Option<HeldCommit> {
+    let mut held = held_commit(state, id)?;
+    let show = ("show", "has the details");
+    let (reason, (verb, effect)) = match held.cause {
+        Waiting | FailedChecks | Rollback | ForcePush => (None, ("fetch", "deploys it anyway")),
+        RefusedToken => (Some("the forge refuses the credentials"), show),
+        Unreadable => (Some("the repository could not be read"), show),
+        Renamed => (Some("the repository was renamed"), show),
+        FailedDeployment => (Some("the last push was not deployed"), show),
+    };
+
+    if let Some(reason) = reason {
+        held.reason = reason.to_owned();
+    }
+    let argument = state.application_argument(id);
+    held.next = Some(format!("`pm repository {verb} {argument}` {effect}"));
+    Some(held)
+}
+
+/// The alert about a held commit, unless it only waits, or another alert covers it.
+pub(super) fn held_alert(state: &State, application: &Application) -> Option<Alert> {
+    let held = redacted_held_commit(state, application.id)?;
+    let head = application.repository.as_ref()?.watch.head.as_ref();
+    let is_automatic =
+        application.versions.values().next_back().is_some_and(|newest| newest.auto_rollback_reason.is_some());
+    let is_reported = failed_fetch(state, application).is_some();
+
+    let (cause, event) = match held.cause {
+        // The time identifies the commit, so that the next commit is announced too.
+        FailedChecks | ForcePush => ("held-commit", Some(head?.seen)),
+        Rollback if !is_automatic => ("held-commit", None),
+        // The alert that follows after an hour has the same cause, and so is not sent.
+        RefusedToken | Renamed if !is_reported => ("repository-watch", None),
+        Waiting | Rollback | RefusedToken | Renamed => return None,
+        Unreadable | FailedDeployment => return None,
+    };
+
+    let alert = alert::alert(state, application.id, cause, &held.reason, &held.next?)?;
+    Some(Alert { event, ..alert })
+}
+
+/// A push that did not become a version. If a push did become one, its failure is reported as a failed deployment.
+pub(super) fn failed_fetch(state: &State, application: &Application) -> Option<Alert> {
+    let fetch = last_fetch(application).filter(|fetch| fetch.failure.is_some())?;
+    let revision = &fetch.fetched.revision;
+    if revision.is_some() && application.versions.values().any(|version| version.revision == *revision) {
+        return None;
+    }
+
+    // Viewers may get this message, but only developers may see the repository and its errors.
+    let argument = state.application_argument(application.id);
+    let text = format!("The last push was not deployed.\n`pm repository show {argument}` says why.");
+    let summary = "could not deploy from its repository";
+    Some(alert::alert(state, application.id, "repository", summary, &text)?.at(fetch.ended))
+}
+
+/// The last fetch of the branch that an application is deployed from.
+pub(super) fn last_fetch(application: &Application) -> Option<&FetchRecord> {
+    application.repository.as_ref()?.fetches.iter().rfind(|fetch| fetch.pull_request == BRANCH)
+}

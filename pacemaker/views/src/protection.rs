@@ -1,0 +1,99 @@
+//! Protected applications: whatever a token does to such an application can be undone for a week.
+//!
+//! ```text
+//! a request that may write to data ────────► MakePoint, after backups if needed ──► the request
+//! a request that would end the guarantee ──► AskApproval ──► DecideApproval ──► the same request ──► UseApproval
+//! ```
+//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins
+//! and ends a protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a
+//! point.
+
+pub mod changes;
+pub mod policy;
+
+use std::collections::BTreeSet;
+
+use common::api::protection::ProtectionView;
+use common::id::{ApplicationId, NodeId};
+use common::time::Timestamp;
+use common::user::UserName;
+use pacemaker_core::State;
+use pacemaker_core::command::{Rejection, UseApproval};
+use pacemaker_core::limits::PROTECTED_PERIOD;
+use pacemaker_core::protection::approvals;
+use pacemaker_core::protection::plan::services_without_backups;
+use pacemaker_core::records::users::Scope;
+
+/// The application itself, or its owner if it is a managed server, provided that it is protected.
+pub fn protected_owner(state: &State, id: ApplicationId) -> Option<ApplicationId> {
+    let owner = state.applications().get(&state.owner_or_self(id))?;
+    owner.protection.is_some().then_some(owner.id)
+}
+
+/// The protected applications whose data the processes of an application can write to.
+pub fn protected_within_reach(state: &State, id: ApplicationId) -> BTreeSet<ApplicationId> {
+    state
+        .applications()
+        .get(&id)
+        .into_iter()
+        .flat_map(|borrower| borrower.borrowed.values())
+        .map(|service| service.application)
+        .chain([id])
+        .filter_map(|id| protected_owner(state, id))
+        .collect()
+}
+
+/// True if a node has the live data of a protected application.
+pub fn has_protected_data(state: &State, node: NodeId) -> bool {
+    state
+        .applications()
+        .values()
+        .any(|application| application.data_node == Some(node) && protected_owner(state, application.id).is_some())
+}
+
+/// The protection of an application, as the API shows it.
+///
+/// # Errors
+/// If there is no such application.
+pub fn protection_view(state: &State, id: ApplicationId, now: Timestamp) -> Result<ProtectionView, Rejection> {
+    let application = state.find_application(id)?;
+    let Some(protection) = &application.protection else {
+        return Ok(ProtectionView::default());
+    };
+
+    let mut points = protection.points.clone();
+    points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
+    let requests = approvals::open_requests(state, now).filter(|request| request.scope == Scope::Application(id));
+
+    Ok(ProtectionView {
+        since: Some(protection.since),
+        approvers: state.approvals().approvers.clone(),
+        points,
+        requests: requests.map(|request| request.view.clone()).collect(),
+        uncovered: services_without_backups(state, application),
+    })
+}
+
+/// True if an open request would make this user an approver.
+pub fn is_proposed_approver(state: &State, user: &UserName, now: Timestamp) -> bool {
+    // Older pacemakers stored only the text, in words that never change.
+    let names_user = |detail: &String| {
+        detail.strip_prefix("approvers: ").is_some_and(|name| name.parse().ok().as_ref() == Some(user))
+    };
+
+    approvals::open_requests(state, now).any(|request| match &request.proposed_approvers {
+        Some(users) => users.contains(user),
+        None => request.view.details.iter().any(names_user),
+    })
+}
+
+/// True if this repetition of a request may be carried out.
+pub fn is_approved(state: &State, repetition: &UseApproval, now: Timestamp) -> bool {
+    state.approvals().requests.iter().any(|request| approvals::allows(request, repetition, now))
+}
+
+/// The time of an application's newest point, which the archives of its services must reach.
+pub fn newest_point(state: &State, id: ApplicationId) -> Option<Timestamp> {
+    let protection = state.applications().get(&id)?.protection.as_ref()?;
+    protection.points.last().map(|point| point.at)
+}

@@ -1,0 +1,5 @@
+//! UNDOCUMENTED
+
+pub mod connection;
+pub mod held;
+pub mod watch;

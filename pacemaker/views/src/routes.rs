@@ -1,0 +1,42 @@
+//! UNDOCUMENTED
+
+pub mod addresses;
+pub mod rules;
+pub mod table;
+pub(crate) mod waits;
+
+use common::id::{ApplicationId, HostPattern, InstanceTypeName};
+use common::rights::UserRole;
+use common::routing_table::Route;
+use pacemaker_core::State;
+use pacemaker_core::lookups::previews::preview_source;
+use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::users::Scope;
+use pacemaker_core::routes::hostnames::{in_manifest, type_that_answers};
+use pacemaker_core::users::holder::Holder;
+use pacemaker_core::users::rights;
+
+/// The domains that no instance type of a version answers, and the type that was chosen for each.
+pub(crate) fn unserved_domains<'a>(
+    application: &'a Application,
+    version: &Version,
+) -> impl Iterator<Item = (&'a HostPattern, &'a InstanceTypeName)> {
+    application
+        .domains
+        .iter()
+        .filter(move |(name, wanted)| type_that_answers(version, wanted).is_none() && !in_manifest(version, name))
+}
+
+/// The number to sign a new session with. None unless the application asks for a login at this hostname, and the
+/// holder may see the application, or the application that it is a preview of.
+pub fn login_at(state: &State, id: ApplicationId, hostname: &str, holder: &Holder) -> Option<u64> {
+    let original = preview_source(state, state.applications().get(&id)?).map(|original| original.id);
+    let may_see = |id| rights::allows(state, &holder.rights, UserRole::Viewer, Scope::Application(id));
+    let needs_login = |route: &Route| {
+        route.rules.restrictions.guards.iter().any(|guard| guard.application == id && guard.login.is_some())
+    };
+
+    let may_enter =
+        (may_see(id) || original.is_some_and(may_see)) && table::routes(state).lookup(hostname)?.any(&needs_login);
+    may_enter.then_some(state.users().revocations)
+}

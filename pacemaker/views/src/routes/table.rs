@@ -1,0 +1,94 @@
+//! The routing table, derived from the state: which hostname leads to which instances.
+//!
+//! An application's names are `<version>.<type>.<application>.<workspace>.<cluster>` for each version that runs, and
+//! `<type>.<application>.<workspace>.<cluster>` with the manifest's hostnames for the current version. During a
+//! switchover, the latter lead to both versions.
+//!
+//! **Invariant:** a backend is an instance that runs and is not withdrawn. If any instances of its version and type
+//! are healthy, only those are backends. If none is, all stay: a response that shows the problem is better than none.
+//! The one exception: an instance whose node is silent stays while no other of its version and type runs, because a
+//! pacemaker that hears nothing has no reason to remove the last backends.
+
+pub(crate) mod paths;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::id::{ApplicationId, Generation, InstanceId};
+use common::instance::InstanceState;
+use common::routing_table::{Route, RoutingTable, Sleep};
+use common::rules::BackendProtocol;
+use pacemaker_core::State;
+use pacemaker_core::instances::leases;
+use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::instances::Instance;
+use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
+use pacemaker_core::routes::table::{self, api_hostnames};
+
+/// The routing table of this state.
+pub fn routes(state: &State) -> RoutingTable {
+    let routes = state.route_table().values().flatten();
+    let pages = state.applications().values().flat_map(|application| application.rules.pages.clone());
+
+    RoutingTable {
+        cluster: state.cluster_id(),
+        generation: state.routes_generation(),
+        has_rules: routes.clone().any(|(_, route)| route.has_rules()),
+        routes: routes.map(|(pattern, route)| (pattern.clone(), paths::with_links(state, route))).collect(),
+        pages: pages.collect(),
+        api: api_hostname(state),
+        former_apis: api_hostnames(state).skip(1).collect(),
+    }
+}
+
+/// The hostname at which routers expose the API.
+pub fn api_hostname(state: &State) -> Option<String> {
+    api_hostnames(state).next()
+}
+
+/// The changes of the table since a generation, for a client that has the table of that generation. They contain
+/// the complete routes of each application with any change, but not applications that were removed since.
+///
+/// Only the scheduler's benchmark calls this. The index behind it stays, because released snapshots contain it.
+pub fn routes_since(
+    state: &State,
+    after: Generation,
+) -> impl Iterator<Item = (ApplicationId, &BTreeMap<String, Route>)> {
+    let next = Generation(after.0.saturating_add(1));
+    state
+        .changed_routes()
+        .range((next, ApplicationId(0))..)
+        .filter_map(|(_, application)| Some((*application, state.route_table().get(application)?)))
+}
+
+/// The heart to ask before an instance gets a request; none if it never sleeps.
+pub fn sleep_of(state: &State, instance: InstanceId) -> Option<Sleep> {
+    let instance = state.instances().get(&instance)?;
+    table::sleep(state, instance, leases::type_of(state, instance)?.1)
+}
+
+/// True for an instance that its heart has stopped until the next request. It still counts as running.
+pub(crate) fn is_asleep(state: &State, instance: &Instance) -> bool {
+    instance.seen.state == InstanceState::Running
+        && instance.seen.pid.is_none()
+        && sleep_of(state, instance.id).is_some()
+}
+
+/// The hostnames at which a browser reaches a version, without wildcards and former names.
+pub(crate) fn reachable_hostnames(state: &State, application: &Application, version: &Version) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    routed_types(version)
+        .filter(|instance_type| instance_type.rules.forwarding.protocol != BackendProtocol::Tcp)
+        .flat_map(|instance_type| {
+            if application.current == Some(version.number) {
+                let mut names = current_hostnames(state, application, version, instance_type);
+                for old_name in type_hostnames(state, application, &instance_type.name).skip(1) {
+                    names.retain(|name| *name != old_name);
+                }
+                names
+            } else {
+                version_hostname(state, application, version, instance_type).into_iter().collect()
+            }
+        })
+        .filter(|name| !name.starts_with("*.") && seen.insert(name.clone()))
+        .collect()
+}

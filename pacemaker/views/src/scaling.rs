@@ -1,0 +1,3 @@
+//! UNDOCUMENTED
+
+pub mod autoscale;

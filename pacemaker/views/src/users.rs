@@ -1,0 +1,27 @@
+//! UNDOCUMENTED
+
+pub mod changes;
+pub mod ssh_keys;
+pub mod tokens;
+
+use common::id::{InstanceId, RunId};
+use pacemaker_core::State;
+use pacemaker_core::records::users::Scope;
+
+/// The scope of an instance, including a removed instance that has left a log.
+pub fn instance_scope(state: &State, instance: InstanceId) -> Option<Scope> {
+    if let Some(placed) = state.instances().get(&instance) {
+        return Some(Scope::Application(placed.application));
+    }
+
+    state
+        .applications()
+        .values()
+        .find(|application| application.gone.iter().any(|gone| gone.id == instance))
+        .map(|application| Scope::Application(application.id))
+}
+
+/// The scope of a cron's run.
+pub fn run_scope(state: &State, run: RunId) -> Option<Scope> {
+    Some(Scope::Application(state.cron_runs().get(&run)?.application))
+}
