@@ -85,12 +85,24 @@ def request_error_pages(is_done):
         connection.getresponse().read()
 
 
+def begin_endless_loop():
+    """After a boot, the stored routing table leads to an instance that may still leave it for its start check."""
+    deadline = time.monotonic() + REQUEST_TIMEOUT
+    while True:
+        try:
+            return request("greedy", "/spin", "POST")
+        except HTTPException:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(WRITE_INTERVAL)
+
+
 def saturate(*command):
     """Runs shares.sh while both the router and an endless loop want the whole processor."""
     # Under that load, a login would take minutes.
     sampler = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     assert sampler.stdout.readline() == "ready\n"
-    request("greedy", "/spin", "POST")
+    begin_endless_loop()
     is_done = threading.Event()
     with ThreadPoolExecutor(CONNECTIONS) as pool:
         clients = [pool.submit(request_error_pages, is_done) for _ in range(CONNECTIONS)]
