@@ -6,7 +6,18 @@ import sys
 from collections.abc import Iterable
 
 # Crates whose tests compile quickly, can share a process, and need neither root nor further programs.
-CRATES = ["common", "logs", "node", "package", "project", "pacemaker-core", "pacemaker-client", "pacemaker-console", "smoke"]
+CRATES = [
+    "common",
+    "logs",
+    "node",
+    "package",
+    "project",
+    "pacemaker-core",
+    "pacemaker-views",
+    "pacemaker-client",
+    "pacemaker-console",
+    "smoke",
+]
 # Their tests in modules with these names belong to larger tiers.
 LARGER_TIERS = ["gate", "full", "soak"]
 

@@ -1,18 +1,14 @@
-//! The functional core: every decision, as plain synchronous functions over plain data.
+//! The replicated state, and everything that [`State::apply`] reaches.
 //!
-//! ```text
-//! Command ──apply──► State ──plan(reports, now)──► Vec<Action> ──► Command::Act ──► the log
-//!                      │
-//!                      ├──routes()──────► RoutingTable   (routers)
-//!                      └──assignment()──► Assignment     (hearts)
-//! ```
+//! Every pacemaker must derive the same bytes from the same log, also from the log of an older version. So a change to a
+//! rule or to a stored sentence needs a new protocol feature. Code that only reads the state belongs in the crate
+//! `pacemaker-views`, where it may change freely.
 //!
-//! `records` is the data, which `State` contains. Above it, each subject has a folder with its commands, its part
-//! of the plan, and its views. `command`, `State::apply` and `plan()` only dispatch.
+//! From the bottom: [`records`] is the data, which [`State`] contains, and [`lookups`] answers the questions that
+//! several subjects share. Each subject has a folder with its commands and rules. [`job_steps`] and [`procedures`]
+//! combine the subjects, and [`command`] only dispatches. `docs/development/architecture.md` draws these layers.
 //!
-//! The crate is pure: no clock, no randomness, no IO, no async, no map without an order. The shell (crate `pacemaker`)
-//! writes commands to the log, applies them here, and notifies watchers. It calls `plan()` after every applied
-//! command, after every report with news, and at `next_deadline`, and repeats this until the plan is empty.
+//! The crate is pure: no clock, no randomness, no IO, no async, no map without an order.
 #![warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 pub mod act;

@@ -1,18 +1,17 @@
-//! The functional core: every decision, as plain synchronous functions over plain data.
+//! What follows from the state: views, explanations, alerts and the leader's decisions, as functions of `&State`.
 //!
 //! ```text
 //! Command ──apply──► State ──plan(reports, now)──► Vec<Action> ──► Command::Act ──► the log
 //!                      │
-//!                      ├──routes()──────► RoutingTable   (routers)
-//!                      └──assignment()──► Assignment     (hearts)
+//!                      ├──routes::table──────────► RoutingTable   (routers)
+//!                      └──instances::assignment──► Assignment     (hearts)
 //! ```
 //!
-//! `records` is the data, which `State` contains. Above it, each subject has a folder with its commands, its part
-//! of the plan, and its views. `command`, `State::apply` and `plan()` only dispatch.
+//! Nothing here runs when the log is applied: a decision takes effect only as a command, which the core checks again.
+//! Each subject has the same name as in `pacemaker-core`, and this crate is just as pure.
 //!
-//! The crate is pure: no clock, no randomness, no IO, no async, no map without an order. The shell (crate `pacemaker`)
-//! writes commands to the log, applies them here, and notifies watchers. It calls `plan()` after every applied
-//! command, after every report with news, and at `next_deadline`, and repeats this until the plan is empty.
+//! The shell (crate `pacemaker`) calls [`plan::plan`] after every applied command, after every report with news, and at
+//! [`plan::next_deadline`], and repeats this until the plan is empty.
 #![warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 pub mod applications;

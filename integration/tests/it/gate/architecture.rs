@@ -24,7 +24,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
     ("project", &["common"]),
-    ("pacemaker-core", &["common"]),
+    // Only the tests of the core can import the views: Cargo refuses any other cycle.
+    ("pacemaker-core", &["common", "pacemaker-views"]),
+    ("pacemaker-views", &["common", "pacemaker-core"]),
     ("pacemaker-raft", &["common", "host", "node", "pacemaker-core"]),
     ("node", &["common", "host"]),
     ("pacemaker-client", &["common", "host", "node"]),
@@ -40,6 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "pacemaker-console",
             "pacemaker-core",
             "pacemaker-raft",
+            "pacemaker-views",
         ],
     ),
     ("heart", &["common", "host", "logs", "package", "node", "pacemaker-client", "static-site"]),
@@ -67,7 +70,13 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// The crates that decide: no clock, no randomness, no IO, no async.
-const PURE: [&str; 3] = ["common", "pacemaker-core", "project"];
+const PURE: [&str; 4] = ["common", "pacemaker-core", "pacemaker-views", "project"];
+
+/// The crates whose subjects form layers: a whole folder counts as one module, and no method hides a call.
+const LAYERED: [&str; 2] = ["pacemaker/core/src/", "pacemaker/views/src/"];
+
+/// A type with more methods has become a place for everything.
+const METHODS_MAX: usize = 100;
 
 /// The crates that a pure crate may list only for its tests. Each entry also covers the names that begin with it.
 const IMPURE: [&str; 22] = [
@@ -113,13 +122,7 @@ const COMPOSING: [&str; 4] = ["api.rs", "lib.rs", "role.rs", "start.rs"];
 const ROUTER_FOLDERS: [&str; 5] = ["connections", "http", "statistics", "table", "upstream"];
 
 /// Folders in which some modules still import each other. Take a folder out when it has no cycle, and add none.
-const FOLDERS_WITH_CYCLES: &[&str] = &[
-    "pacemaker/core/src/applications",
-    "pacemaker/core/src/crons",
-    "pacemaker/core/src/instances",
-    "pacemaker/core/src/jobs",
-    "pacemaker/raft/src/simulation",
-];
+const FOLDERS_WITH_CYCLES: &[&str] = &["pacemaker/raft/src/simulation"];
 
 fn root() -> PathBuf {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).canonicalize().unwrap()
@@ -188,6 +191,36 @@ impl Source {
             .split_inclusive('\n')
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect()
+    }
+
+    /// The types that the file adds methods to, each with the number of those methods. Traits do not count.
+    fn methods(&self) -> BTreeMap<String, usize> {
+        let mut methods = BTreeMap::new();
+        let code = self.code();
+        for block in code.split("\nimpl").skip(1) {
+            let (head, rest) = block.split_once('{').unwrap();
+            if head.contains(" for ") {
+                continue;
+            }
+
+            let without_parameters = if head.starts_with('<') { head.split_once("> ").unwrap().1 } else { head };
+            let name = without_parameters.trim().split(['<', '\n']).next().unwrap();
+            let body = rest.split("\n}").next().unwrap();
+            *methods.entry(name.to_owned()).or_default() += body.matches(" fn ").count();
+        }
+        methods
+    }
+
+    /// True if the file defines a struct or an enum with this name.
+    fn defines(&self, name: &str) -> bool {
+        let code = self.code();
+        let words: Vec<&str> = code.split(|letter: char| !letter.is_alphanumeric()).collect();
+        words.windows(2).any(|pair| pair == ["struct", name] || pair == ["enum", name])
+    }
+
+    /// True for the file of a module, and for the files in its folder.
+    fn is_part_of(&self, module: &Self) -> bool {
+        self.path == module.path || Path::new(&self.path).starts_with(module.path.trim_end_matches(".rs"))
     }
 
     fn file_name(&self) -> &str {
@@ -472,6 +505,9 @@ fn modules_have_no_import_cycles() {
         if name == "router" {
             folders.extend(ROUTER_FOLDERS);
         }
+        if LAYERED.contains(&directory.as_str()) {
+            folders.clear();
+        }
 
         let mut remaining = imports(&sources, &directory, &folders);
         assert!(
@@ -500,6 +536,57 @@ fn modules_inside_folders_have_no_import_cycles() {
     });
 
     assert_eq!(Vec::from_iter(cycles.keys()), FOLDERS_WITH_CYCLES, "{cycles:#?}");
+}
+
+/// E1: a method needs no import, so the tests of cycles would not see a call to a method in another module.
+#[test]
+fn methods_of_layered_crates_are_in_the_module_of_their_type() {
+    let mut sources = sources();
+    sources.retain(|source| LAYERED.iter().any(|directory| source.path.starts_with(directory)));
+
+    let mut misplaced = Vec::new();
+    for source in &sources {
+        for (name, count) in source.methods() {
+            if !sources.iter().any(|module| source.is_part_of(module) && module.defines(&name)) {
+                misplaced.push(format!("{}: {count} of {name}", source.path));
+            }
+        }
+    }
+
+    // `State::apply` is the entrance of the core, and `scripts/golden-log` calls it in every released version.
+    assert_eq!(misplaced, ["pacemaker/core/src/apply.rs: 1 of State"]);
+}
+
+/// E1
+#[test]
+fn no_type_has_too_many_methods() {
+    let mut counts = BTreeMap::<String, usize>::new();
+
+    for source in sources() {
+        let Some((crate_directory, _)) = source.path.split_once("/src/") else { continue };
+        for (name, count) in source.methods() {
+            *counts.entry(format!("{crate_directory}: {name}")).or_default() += count;
+        }
+    }
+
+    assert!(counts["pacemaker/core: State"] > 0);
+    counts.retain(|_, count| *count > METHODS_MAX);
+    assert!(counts.is_empty(), "use functions in the modules of their subjects instead: {counts:?}");
+}
+
+/// E6
+#[test]
+fn subjects_have_the_same_name_in_the_core_and_the_views() {
+    let [core, views] = LAYERED;
+    let sources = sources();
+
+    let only_in_views: Vec<&str> = sources
+        .iter()
+        .filter_map(|source| source.path.strip_prefix(views))
+        .filter(|file| !file.contains('/') && !root().join(core).join(file).exists())
+        .collect();
+
+    assert_eq!(only_in_views, ["plan.rs", "plan_builder.rs", "why.rs"]);
 }
 
 #[test]
@@ -544,6 +631,7 @@ fn pure_crates_repeat_the_root_clippy_settings() {
 
     assert!(missing.is_empty(), "common/clippy.toml lacks {missing:?}");
     assert_eq!(lines(&read("pacemaker/core/clippy.toml")), common_lines);
+    assert_eq!(lines(&read("pacemaker/views/clippy.toml")), common_lines);
     for banned in ["std::collections::HashMap", "std::time::Instant", "std::fs::File", "std::env::var"] {
         assert!(common_lines.iter().any(|line| line.contains(&format!("\"{banned}\""))), "{banned}");
     }
