@@ -1,4 +1,5 @@
-//! Certificates of hostnames: who signs them, which exist, and which are due.
+//! Certificates of hostnames: who signs them (`authority`, `zones`), which hostnames need them (`hostnames`), and which
+//! exist (`keep`). `pacemaker_views::certificates` decides which are due.
 //!
 //! ```text
 //! hostnames ──due_certificates(now)──► an authority ──► KeepCertificate ──► routers

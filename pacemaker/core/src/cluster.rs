@@ -1,4 +1,4 @@
-//! The cluster itself: its settings, its workspaces, and the active protocol version.
+//! The cluster itself: its creation (`initialize`), and the active protocol version (`protocol`).
 
 pub mod initialize;
 pub mod protocol;

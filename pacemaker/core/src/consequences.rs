@@ -1,4 +1,7 @@
-//! The end of a transition: compares what it touched with what was there before, and advances the generations.
+//! The consequences that follow every command, in the same entry of the log.
+//!
+//! Jobs, transfers and procedures advance as far as the state allows. Then the routes are derived again, and the
+//! generations of everything that has changed advance.
 
 use std::collections::BTreeMap;
 

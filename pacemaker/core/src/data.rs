@@ -1,7 +1,8 @@
 //! The data of services, and of the cluster itself: everything that copies, restores or moves it.
 //!
-//! `copies` knows every copy, and `risks` turns that into advice. Each order has a job (`jobs`), and `obstacles` says
-//! what it waits for.
+//! Start with `backups`: a command submits an order, the leader carries it out, and `results` records the outcome. Each
+//! order has a job (`jobs`), which ends in `settle` or `abort`. `restores` and `moves` use orders too. `archives` and
+//! `standbys` keep continuous copies, and `lost` explains how to continue without the node that had the data.
 
 pub mod abort;
 pub mod archives;

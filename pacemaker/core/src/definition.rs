@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Operations name every field, so a new field does not compile until each of them handles it. Commands that change a
-//! single part, such as `Scale`, are compared in the same way: see `Baseline`.
+//! single part, such as `Scale`, are compared in the same way: see `baseline` in `pacemaker_views::definition`, which
+//! also has `compile` and most operations.
 
 pub mod compare;
 pub mod define;
@@ -26,6 +27,7 @@ pub fn variable_name(key: &str) -> &str {
     key.split_once('/').map_or(key, |(_, name)| name)
 }
 
+/// Refuses a request as invalid.
 pub fn invalid(reason: impl std::fmt::Display) -> Rejection {
     RejectionCode::Invalid.with(reason.to_string())
 }

@@ -1,4 +1,7 @@
 //! The command that stores a deployment: its release together with the new parts of its definition, or nothing.
+//!
+//! `pacemaker_views::deployment` derives the command from a request. `found_data` saves the data in the instances that
+//! a job replaces.
 
 pub mod found_data;
 
@@ -21,7 +24,7 @@ use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::lifecycle::find_workspace;
 
-/// Stores a deployment. `derive_deployment` prepares it.
+/// Stores a deployment. `pacemaker_views::deployment` prepares it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
     /// The fingerprint of the request. A repeated request is derived from a later state, so the rest of its command

@@ -2,10 +2,10 @@
 //!
 //! - `pages`: a release whose front page has broken does not become current.
 //! - `watch`: a release whose requests fail afterwards is rolled back.
-//! - `hung`: an instance that has stopped answering is restarted.
-//! - `condition`: the state that all views show.
+//! - `condition`: the requests to an application fail or are slow.
 //!
-//! The rules are here. The leader's duties send the requests, through the hearts, and record the results.
+//! The commands here record the results. The rules that judge them are in `pacemaker_views::health`. The leader's
+//! duties send the requests, through the hearts.
 
 pub mod condition;
 pub mod pages;

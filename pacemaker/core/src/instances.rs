@@ -1,5 +1,7 @@
 //! Instances: placing, starting, observing, withdrawing, stopping and removing them.
 //!
+//! `desired_state` says what each instance should do. `placing`, `goals` and `observe` apply the planner's actions.
+//!
 //! Every action on an instance is fenced by the instance's generation and checked against its goal, so a late plan
 //! cannot stop an instance that serves requests.
 

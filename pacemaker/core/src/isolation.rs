@@ -1,6 +1,7 @@
-//! Decides which processes are isolated, and what their networks must not reach. The hearts enforce it.
+//! The isolation of processes, which the hearts enforce. `lookups::confinement` says which processes are isolated.
 //!
 //! The setting applies to processes that start from now on. An instance keeps the `Confinement` with which it was
-//! started, so a change restarts applications, one at a time (`change`). `view` reports what is left.
+//! started, so a change restarts applications, one at a time (`change`). `pacemaker_views::isolation::view` reports
+//! what is left.
 
 pub mod change;

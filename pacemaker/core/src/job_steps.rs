@@ -1,5 +1,7 @@
 //! The meaning of each step of a job, in one place each: how it begins, when it is done, and what follows.
 //!
+//! To follow a deployment, read `services`, `start` and `switch`. `jobs` has the mechanism that all jobs share.
+//!
 //! `settle` runs at the end of every command that changed an application. Steps whose condition is in
 //! the state succeed there, in the same entry of the log. Only steps that depend on reports of routers need
 //! `Action::CompleteStep`.
@@ -93,9 +95,13 @@ impl StepLogic for NoOpStep {
 /// A job with its application and version.
 #[derive(Clone, Copy, Debug)]
 pub struct StepContext<'a> {
+    /// The state that contains the job.
     pub state: &'a State,
+    /// The job's application.
     pub application: &'a Application,
+    /// The version that the job works on.
     pub version: &'a Version,
+    /// The job.
     pub record: &'a JobRecord,
 }
 
@@ -105,16 +111,19 @@ impl<'a> StepContext<'a> {
         progress::has_reached(self.state, self.application, self.version.number, level)
     }
 
+    /// The context of a job. None if its application or version no longer exists.
     pub fn of(state: &'a State, record: &'a JobRecord) -> Option<Self> {
         let application = state.applications.get(&record.job.application)?;
         let version = application.versions.get(&record.job.version_number)?;
         Some(Self { state, application, version, record })
     }
 
+    /// The instances of the job's version.
     pub fn instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
         self.state.instances_of(self.version)
     }
 
+    /// The instances of all versions of the job's application.
     pub fn all_instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
         let state = self.state;
         self.application.versions.values().flat_map(|version| state.instances_of(version))

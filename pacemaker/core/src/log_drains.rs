@@ -1,6 +1,4 @@
-//! Log drains: adding and removing them, assigning them to nodes, and adding up what the nodes report.
-//!
-//! Hearts do the sending. Their figures are in their reports, and never enter the log.
+//! Adding and removing log drains. Hearts do the sending.
 
 use common::id::{ApplicationId, InstanceId, LogDrainId};
 use common::protocol::Feature;

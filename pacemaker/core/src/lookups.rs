@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Read-only questions that lower subjects ask about higher subjects, such as whether the data of a service is lost.
+//!
+//! These functions are below `transition` and all subjects, so any subject can call them without forming a cycle. A
+//! question that only its own subject asks belongs in that subject's folder.
 
 pub mod backups;
 pub mod confinement;

@@ -1,9 +1,9 @@
 //! Managed servers, each for one service of one application.
 //!
 //! Such a server is also an application, such as `db.shop` for the service `db` of `shop`. So it is placed, monitored,
-//! explained and logged like any other, and the rest of the state need not know about it. Its programs come from
-//! its node, a toolchain (`toolchains::servers`) or an image (`image_servers`). Its data binds it to its node. It only
-//! changes together with its service.
+//! explained and logged like any other, and the rest of the state need not know about it. Its programs come from its
+//! node, a toolchain (`toolchains::servers`) or an image (`pacemaker_views::managed_servers::images`). Its data binds
+//! it to its node. It only changes together with its service.
 
 use std::collections::BTreeSet;
 
@@ -174,6 +174,7 @@ pub(crate) fn deploy_server(
     Ok(begin_job(change, JobKind::Deploy, target, &steps))
 }
 
+/// The stub of an application's workspace. Refuses a workspace that does not exist.
 pub fn stub_of(state: &State, workspace: WorkspaceId) -> Result<WorkspaceStub, Rejection> {
     state.workspaces.get(&workspace).map(|workspace| workspace.stub.clone()).ok_or_else(|| {
         let reason = "the workspace of the application does not exist";

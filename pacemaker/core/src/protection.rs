@@ -4,9 +4,9 @@
 //! a request that may write to data ────────► MakePoint, after backups if needed ──► the request
 //! a request that would end the guarantee ──► AskApproval ──► DecideApproval ──► the same request ──► UseApproval
 //! ```
-//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins
-//! and ends a protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a
-//! point.
+//! `pacemaker_views::protection::policy` says which endpoints are of which kind, and `pacemaker/src/http/protection`
+//! applies that. This file begins and ends a protection; read `plan`, `points` and `approvals` next.
+//! `procedures::returning` restores a point.
 
 pub mod approvals;
 pub(crate) mod budget;

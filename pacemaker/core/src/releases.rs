@@ -1,7 +1,8 @@
 //! Releases: a version with the settings that it runs with.
 //!
-//! Each release is a separate `Version` that repeats the deployed version, so
-//! it is started, checked, routed, kept warm and rolled back like any other version.
+//! Each release is a separate `Version` that repeats the deployed version, so it is started, checked, routed, kept warm
+//! and rolled back like any other version. `deploy`, `change` and `restart` create releases, and `versions` starts,
+//! promotes and stops them.
 
 pub(crate) mod add;
 pub mod auto_rollback;

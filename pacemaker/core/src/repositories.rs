@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Deploying from a git repository.
+//!
+//! `connection` connects a repository and records its fetches, `watch` records the results of polling it, and `commits`
+//! compares its branch with the live release.
 
 pub mod commits;
 pub mod connection;

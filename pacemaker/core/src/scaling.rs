@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Changing the number of instances: at a user's request (`scale`), or automatically (`autoscale`).
 
 pub mod autoscale;
 pub mod scale;

@@ -1,8 +1,8 @@
 //! The replicated state: what every pacemaker agrees on.
 //!
-//! It contains the records of all subjects, and what follows from them (`table::routes`, `assignment::assignment`). Only
+//! It contains the records of all subjects, and what follows from them, such as the routing table. Only
 //! [`State::apply`] changes it. All maps are ordered, so that two replicas that applied the same log are identical byte
-//! for byte. The rules that always hold are in `state/invariants.rs`.
+//! for byte. The rules that always hold are in `invariants`.
 
 mod fields;
 mod lookups;
@@ -343,6 +343,7 @@ impl State {
         Some(&self.nodes.get(&node)?.silent)
     }
 
+    /// The workspace with this stub.
     pub fn workspace_by_stub(&self, stub: &WorkspaceStub) -> Option<&Workspace> {
         self.workspaces.values().find(|workspace| workspace.stub == *stub)
     }
@@ -359,6 +360,7 @@ impl State {
         self.nodes.values().filter(|node| node.is_reporting(Role::Router) && node.node.state != NodeState::Stopped)
     }
 
+    /// The properties of a node that are needed for each of its instances.
     pub fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
         self.node_summaries.get(&node).copied().or_else(|| self.nodes.get(&node).map(NodeSummary::from))
     }

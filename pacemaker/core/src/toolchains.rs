@@ -1,4 +1,4 @@
-//! The toolchains of releases: which tools a release asks for, which versions it keeps, and what its build has chosen.
+//! Records the toolchains that the build of a release has chosen. `servers` covers managed servers.
 //!
 //! There is no list of toolchains. They are packages that releases refer to, so they are replicated, backed up and
 //! deleted like any other.

@@ -1,4 +1,4 @@
-//! Users and programs: who has access, what they may do, and who changed what.
+//! Users and programs: who has access (`accounts`, `sessions`, `tokens`, `ssh_keys`), and what they may do (`rights`).
 
 pub mod accounts;
 pub mod administrators;

@@ -1,7 +1,7 @@
 //! Deleting an application.
 //!
 //! ```text
-//! DeleteApplication ─► a final backup of each service (`services::final_backups`); if one fails, so does the job
+//! DeleteApplication ─► a final backup of each service (`backups::final_backups`); if one fails, so does the job
 //!                   ─► Drain: no version is current, none is wanted; the planner withdraws, drains
 //!                      and stops every instance as it does with any instance that is not wanted
 //!                   ─► Deregister: hearts have removed the instances

@@ -2,7 +2,7 @@
 //! application runs.
 //!
 //! The node is chosen when the application first has such files. From then on, every version has the node's key in its
-//! placement. When the node is removed, the files are lost (`lost`).
+//! placement. When the node is removed, the files are lost (`data::lost`).
 
 use common::application::VersionSpec;
 use common::id::{ApplicationId, NodeId, ServiceName};

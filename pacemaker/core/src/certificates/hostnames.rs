@@ -1,4 +1,4 @@
-//! Decides which certificates are due.
+//! The hostnames that need certificates, and the generated names that an authority signs for the first time.
 
 use common::time::{Span, Timestamp};
 
@@ -8,8 +8,10 @@ use crate::routes::hostnames::{current_hostnames, type_hostnames};
 use crate::routes::table::api_hostnames;
 use crate::state::State;
 
+/// The period in which newly signed names are counted.
 pub const WEEK: Span = Span::seconds(7 * 24 * 3600);
 
+/// The hostnames of the public instance types of an application's current version.
 pub fn certified_hostnames_of(state: &State, application: &Application) -> impl Iterator<Item = String> {
     application.current_version().into_iter().flat_map(|version| {
         version

@@ -34,6 +34,7 @@ impl<'a> AttemptEnd<'a> {
 /// The number of active runs of a cron.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Replaceable {
+    /// The number of runs that have not ended.
     pub live: u64,
     /// The number of runs with a running attempt.
     pub running: u64,
@@ -87,6 +88,16 @@ fn has_running(state: &State, record: &CronRecord) -> bool {
 fn cron_share(state: &State) -> usize {
     let crons = usize::try_from(state.cron_index.crons).unwrap_or(usize::MAX);
     CRON_RUNS_MAX.checked_div(crons).unwrap_or(CRON_RUNS_KEPT).clamp(SHARE_MIN, CRON_RUNS_KEPT)
+}
+
+/// A slot of a cron.
+#[derive(Clone, Copy)]
+pub(crate) struct Slot<'a> {
+    pub(crate) application: ApplicationId,
+    pub(crate) cron: &'a CronKey,
+    /// The time up to which the cron's slots were decided when this decision was made.
+    pub(crate) after: Timestamp,
+    pub(crate) scheduled: Timestamp,
 }
 
 /// The phase and the description of slots that did not run.
@@ -322,14 +333,4 @@ fn prune_runs(change: &mut Transition<'_>, application: ApplicationId, cron: &Cr
             record.runs.remove(&run.id);
         }
     }
-}
-
-/// A slot of a cron.
-#[derive(Clone, Copy)]
-pub(crate) struct Slot<'a> {
-    pub(crate) application: ApplicationId,
-    pub(crate) cron: &'a CronKey,
-    /// The time up to which the cron's slots were decided when this decision was made.
-    pub(crate) after: Timestamp,
-    pub(crate) scheduled: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! The request or command of a run, and the instances that can take a request.
+//! Looks up the specifications of an application's crons.
 
 use common::application::{CronKey, CronSpec};
 

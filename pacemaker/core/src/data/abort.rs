@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Cancels work on data, because a user aborts its job or its node is removed.
 
 use common::id::{JobId, NodeId};
 use common::job::JobState;
@@ -15,6 +15,7 @@ use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
+/// The pending order of a job, if it has one.
 pub fn order_of_job(state: &State, job: &DataJob) -> Option<DueOrder> {
     let ServiceReference { application, service } = job.orders.clone();
     let order = jobs::pending_order(state, application, &service, job.order?)?.clone();

@@ -3,8 +3,8 @@
 //! ```text
 //! Base ─► a new chain ─► Log, each minute with changes ─► the files of an hour are merged ─► after a week: dropped
 //! ```
-//! `plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
-//! stored like backups, and are deleted like them once they belong to no chain.
+//! `plans` says which services need an archive, and `recovery` turns a time into a backup. The files are stored like
+//! backups, and are deleted like them once they belong to no chain.
 
 pub mod plans;
 pub mod recovery;
@@ -201,6 +201,7 @@ pub fn exceeds_limits(chains: &[Chain]) -> bool {
     files.clone().count() > ARCHIVE_FILES_MAX || bytes_on_pacemakers(files) > ARCHIVE_MAX_BYTES
 }
 
+/// The total size of the files that pacemakers store themselves.
 pub fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
     files.filter(|file| file.place == BackupLocation::Pacemakers).map(|file| file.content.size).sum()
 }

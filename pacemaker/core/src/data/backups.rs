@@ -4,8 +4,8 @@
 //! OrderBackup ──► wanted ──wanted_backups──► the leader runs a client of the service ──► RecordBackup
 //! ```
 //! An order stays until its outcome is recorded. If the leader dies before that, the next leader carries it out again.
-//! The bytes are packages, which pacemakers keep while they are referenced here. `results` records the outcome. Data
-//! that a restore replaced is kept next to the live data (`replaced`).
+//! The bytes are packages, which pacemakers keep while they are referenced here. `data::results` records the outcome.
+//! Data that a restore replaced is kept next to the live data (`replaced`).
 //!
 //! A backup becomes due by a schedule (`plans`), at night (`nightly`), or before a deletion (`final_backups`), and is
 //! then tested (`test_restores`).

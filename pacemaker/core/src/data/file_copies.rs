@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Updates the records of the other copies of an application's files: its standby, and files that were set aside.
 
 use common::assignment::copy_directory;
 use common::id::{ApplicationId, ServiceName};

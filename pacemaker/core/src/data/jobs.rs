@@ -18,6 +18,17 @@ use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
+/// An order, with its application and service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueOrder {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The order.
+    pub order: BackupOrder,
+}
+
 /// The only step of a job on data.
 pub(crate) fn only_step(kind: JobKind) -> StepName {
     if kind == JobKind::Backup {
@@ -101,15 +112,4 @@ pub(super) fn begin_data_job(
         let orders = ServiceReference { application: id, service: name.clone() };
         change.state.data_jobs.insert(job, DataJob { service, orders, order });
     }
-}
-
-/// An order, with its application and service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DueOrder {
-    /// The application that owns the service.
-    pub application: ApplicationId,
-    /// The service.
-    pub service: ServiceName,
-    /// The order.
-    pub order: BackupOrder,
 }

@@ -1,6 +1,6 @@
 //! Data that exists on one node only, and why such a node is not removed without confirmation.
 //!
-//! This is the data in directories. A managed server (`services::servers`) also has a directory, which contains another
+//! This is the data in directories. A managed server (`managed_servers`) also has a directory, which contains another
 //! application's database.
 
 use common::api::nodes::StoredData;

@@ -1,4 +1,4 @@
-//! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
+//! Records the outcome of an order (`backups`): a new backup, replaced data, moved files, or a failure.
 
 use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;

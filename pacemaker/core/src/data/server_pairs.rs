@@ -1,4 +1,6 @@
-//! UNDOCUMENTED
+//! Changes the roles and the epoch of a managed PostgreSQL server and its standby.
+//!
+//! `standbys::postgres` explains the life of such a pair.
 
 use common::id::{ApplicationId, InstanceId, NodeId};
 use common::instance::InstanceGoal;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Ends the jobs of backups, restores and moves whose work has ended. This runs at the end of every command.
 
 use common::id::JobId;
 use common::job::{JobFailure, JobKind, JobState};
@@ -9,16 +9,6 @@ use crate::lookups::service_kinds;
 use crate::records::jobs::DataJob;
 use crate::state::State;
 use crate::transition::Transition;
-
-/// True while the application starts on the files of a job, which no other order has followed yet.
-fn awaits_start(state: &State, id: JobId, job: &DataJob) -> bool {
-    let is_backup = state.job(id).is_some_and(|job| job.kind == JobKind::Backup);
-    !is_backup
-        && state.applications.get(&job.orders.application).is_some_and(|application| {
-            service_kinds::is_resuming(state, application)
-                && application.backups.get(&job.orders.service).map(|backups| backups.orders) == job.order
-        })
-}
 
 /// Ends the jobs whose work has ended.
 pub(crate) fn settle_data_jobs(change: &mut Transition<'_>) {
@@ -35,4 +25,14 @@ pub(crate) fn settle_data_jobs(change: &mut Transition<'_>) {
         change.state.data_jobs.remove(&id);
         end_single_step_job(change, id, state, failure);
     }
+}
+
+/// True while the application starts on the files of a job, which no other order has followed yet.
+fn awaits_start(state: &State, id: JobId, job: &DataJob) -> bool {
+    let is_backup = state.job(id).is_some_and(|job| job.kind == JobKind::Backup);
+    !is_backup
+        && state.applications.get(&job.orders.application).is_some_and(|application| {
+            service_kinds::is_resuming(state, application)
+                && application.backups.get(&job.orders.service).map(|backups| backups.orders) == job.order
+        })
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The command that gives up data that was lost with its node. `lost` describes the alternatives.
 
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;

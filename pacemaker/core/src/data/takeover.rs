@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The command that lets the standby of files take over. `standbys::files::takeover` describes what follows.
 
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;

@@ -19,9 +19,13 @@ use crate::text::truncate_message;
 /// One effect of a change on one application.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Effect {
+    /// The part of the definition that changes.
     pub part: Part,
+    /// The name of the changed item within that part.
     pub name: String,
+    /// The description for users.
     pub text: String,
+    /// The reason why the effect needs attention, if it does.
     pub risk: Option<Risk>,
 }
 
@@ -52,6 +56,7 @@ struct Fact {
     display: Option<String>,
 }
 
+/// The values of a definition by part and name, ready to be compared.
 #[derive(Default)]
 #[expect(missing_debug_implementations, reason = "the values may be secret")]
 pub struct Facts(BTreeMap<(Part, String), Fact>);
@@ -130,6 +135,7 @@ impl Facts {
         facts
     }
 
+    /// The facts of a connection with a repository.
     pub fn of_repository(repository: &Repository) -> Self {
         let Repository { folder, watch, .. } = repository;
         let switch = |is_on| if is_on { "on" } else { "off" };
@@ -239,6 +245,7 @@ fn label(part: Part, name: &str) -> String {
     if name.is_empty() { part.to_string() } else { format!("{part} `{name}`") }
 }
 
+/// Returns an effect for each fact that was added, removed or changed. The effects have no risks yet.
 pub fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
     let keys: BTreeSet<_> = before.keys().chain(after.keys()).filter(|key| before.get(key) != after.get(key)).collect();
     keys.into_iter()

@@ -31,7 +31,8 @@ use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::lifecycle::find_workspace;
 
-/// Replaces the definition of an application, which need not exist yet. `compile::define` prepares it.
+/// Replaces the definition of an application, which need not exist yet.
+/// `pacemaker_views::definition::compile` prepares it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Define {
     /// The workspace.

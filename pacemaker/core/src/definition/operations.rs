@@ -1,4 +1,6 @@
-//! The operations on a definition. None of them uses `..`, so each must say what it does with a new field.
+//! The operations on a definition that commands need, and the rules for merging its parts.
+//!
+//! No operation uses `..`, so each must say what it does with a new field.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +35,7 @@ pub fn previewed(definition: Definition) -> Definition {
     }
 }
 
-/// This definition, plus the changes that users made to rules while a job ran. Those changes turned `old` into
+/// The definition, plus the changes that users made to rules while a job ran. Those changes turned `old` into
 /// `present`.
 #[must_use]
 pub(crate) fn with_changes(definition: Definition, old: &Definition, present: Definition) -> Definition {
@@ -57,6 +59,7 @@ pub(crate) fn with_changes(definition: Definition, old: &Definition, present: De
     }
 }
 
+/// Merges two maps. If both have a key, the value of `stronger` wins.
 pub fn merge<K: Ord, V>(mut weaker: BTreeMap<K, V>, stronger: BTreeMap<K, V>) -> BTreeMap<K, V> {
     weaker.extend(stronger);
     weaker
@@ -68,6 +71,7 @@ pub fn merge_variables(mut weaker: Variables, stronger: Variables) -> Variables 
     merge(weaker, stronger)
 }
 
+/// Appends the items of `others` that `own` does not contain.
 pub fn union<T: PartialEq>(mut own: Vec<T>, mut others: Vec<T>) -> Vec<T> {
     others.retain(|item| !own.contains(item));
     own.extend(others);
@@ -87,6 +91,7 @@ fn follow<T: PartialEq>(own: T, old: &T, new: T) -> T {
     if own == *old { new } else { own }
 }
 
+/// Takes each access rule from `new`, unless `own` has changed that rule from its `old` value.
 pub fn follow_access(own: AccessRules, old: &AccessRules, new: AccessRules) -> AccessRules {
     AccessRules {
         networks: follow(own.networks, &old.networks, new.networks),

@@ -1,4 +1,4 @@
-//! Previews follow their original, and may start with a scrubbed copy of its data.
+//! Records what a preview has taken from its original, and begins and ends the scrubbing of its copy of the data.
 //!
 //! The copy is made for a release with the original's code, in which the scrubbing command runs. The branch is deployed
 //! over that release, so its release commands migrate realistic data.

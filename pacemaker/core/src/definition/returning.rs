@@ -1,4 +1,4 @@
-//! The definition that an application gets back from a point, and the effects of a return that no definition shows.
+//! The definition that an application gets back from a point, and the release that puts it into effect.
 
 use common::api::VersionState;
 use common::api::definitions::Stopped;

@@ -4,7 +4,8 @@
 //! the release is current ─► a published original stops ─► each service: backup, restore ─► domains move, both resume
 //! ```
 //!
-//! It advances at the end of every command, so it needs neither a client nor a particular leader.
+//! This module checks and begins a transfer. `job_steps::transfer` advances it at the end of every command, so it
+//! needs neither a client nor a particular leader.
 
 use common::api::backups::BackupReason;
 use common::api::definitions::Stopped;

@@ -30,7 +30,7 @@ pub type SearchResult = (InstanceId, NodeId, Option<Vec<KeptPath>>);
 pub struct KeepFoundData {
     /// The job.
     pub job: JobId,
-    /// The results, in the order of `kept_paths::due_search`.
+    /// The results, in the order of `lookups::kept_paths::due_search`.
     pub results: Vec<SearchResult>,
 }
 

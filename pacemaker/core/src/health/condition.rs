@@ -1,4 +1,4 @@
-//! The one state of an application, for all views.
+//! Records whether the requests to an application fail or are slow.
 
 use common::api::conditions::ConditionView;
 use common::id::ApplicationId;

@@ -20,7 +20,7 @@ use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Records the result of `DuePages`.
+/// Records the result of a comparison of pages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordPages {
     /// The job.

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The types that describe the desired state of instances, and the conditions from which `desired_state` derives it.
 
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};

@@ -27,7 +27,7 @@ pub fn desired_type<'a>(
     };
 
     if let Some(replication) = &application.replication {
-        // `services::standby` adds and removes the servers besides the primary.
+        // `data::server_pairs` adds and removes the servers besides the primary.
         // The stopped instance of an earlier release must not compete with them for the data.
         let is_earlier = state.supports(Feature::MinorUpdates) && application.current != Some(version.number);
         let is_member = |instance: &&Instance| {

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The leases of exclusive instances: which instances have a lease, and when a replacement may start.
 
 use common::application::InstanceTypeSpec;
 use common::assignment::FENCE_GRACE;
@@ -17,6 +17,7 @@ pub(crate) fn is_leased(state: &State, instance: &Instance) -> bool {
     type_of(state, instance).is_some_and(|(version, spec)| needs_lease(state, version, spec))
 }
 
+/// The version and the type of an instance.
 pub fn type_of<'a>(state: &'a State, instance: &Instance) -> Option<(&'a Version, &'a InstanceTypeSpec)> {
     let application = state.applications.get(&instance.application)?;
     let version = application.versions.get(&instance.version)?;

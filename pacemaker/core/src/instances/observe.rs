@@ -1,7 +1,4 @@
-//! Transfers news from the reports of hearts and routers about instances into the state.
-//!
-//! Each report contains the complete current state, so only differences are proposed, and a lost report costs only
-//! time.
+//! Records what the leader has learned about an instance from the reports of hearts and routers.
 
 use common::application::keep::PATHS_MAX;
 use common::id::{Generation, InstanceId, NodeId};

@@ -1,7 +1,6 @@
 //! Adds instances: a planned placement is checked again, and becomes a record.
 //!
-//! A plan places many instances of a type in a row. What they have in common is computed only once
-//! ([`PlacementCache`]).
+//! A plan places many instances of a type in a row. What they have in common is computed only once (`PlacementCache`).
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
@@ -15,7 +14,7 @@ use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::{PlacementCache, Transition};
 
-/// The records to which a [`PlacementCache`] refers.
+/// The records to which a `PlacementCache` refers.
 struct PlacedType<'a> {
     application: &'a Application,
     version: &'a Version,

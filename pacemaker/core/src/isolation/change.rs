@@ -146,6 +146,7 @@ pub fn next_isolation_restart(state: &State) -> Option<ContinueIsolation> {
     Some(ContinueIsolation { application })
 }
 
+/// True while a job restarts an application because the isolation has changed.
 pub fn is_restarting_for_isolation(state: &State) -> bool {
     state
         .network

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The command that deletes a managed server with its data.
 
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;

@@ -45,7 +45,7 @@ impl StepLogic for BackUp {
     }
 }
 
-/// Waits until a safe update has stopped the application and backed it up (`applications::update`).
+/// Waits until a safe update has stopped the application and backed it up (`definition::update`).
 pub(crate) struct BackUpFirst;
 
 impl StepLogic for BackUpFirst {

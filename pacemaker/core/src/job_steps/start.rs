@@ -1,8 +1,9 @@
 //! The steps from a source to running instances, in their order: `Prepare`, `Release`, `PlaceInstances`,
 //! `Register`, `Start` and `Healthy`. The steps in `switch` then make the version current.
 //!
-//! These steps mostly set a goal, and wait until the state shows that it is reached. The planner does the work:
-//! `jobs::build` gives the commands to a node, and `instances::placement` places and starts the instances.
+//! These steps mostly set a goal, and wait until the state shows that it is reached. The planner does the work: in
+//! `pacemaker_views`, `jobs::build` gives the commands to a node, and `instances::placement` places and starts the
+//! instances.
 
 use common::api::VersionState;
 use common::application::InstanceTypeSpec;

@@ -18,6 +18,7 @@ use crate::records::applications::{SwitchPhase, VersionTarget};
 use crate::releases::warm;
 use crate::transition::Transition;
 
+/// True if the job's application is in this phase of a switch.
 pub fn is_in_phase(context: &StepContext<'_>, phase: SwitchPhase) -> bool {
     context.application.switch.is_some_and(|switch| switch.phase == phase)
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Advances the transfers of data that `definition::transfer` begins. This runs at the end of every command.
 
 use common::api::backups::BackupReason;
 use common::api::definitions::Stopped;

@@ -1,4 +1,4 @@
-//! Builds: which node builds a job's version, and the result.
+//! Builds: recording which node builds a job's version, and the result.
 
 use common::api::VersionState;
 use common::assignment::PackageReference;

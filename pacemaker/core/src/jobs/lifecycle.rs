@@ -1,4 +1,4 @@
-//! How a job begins and ends, and how many are kept.
+//! How a job begins and ends, what is undone if it fails, and how many jobs are kept.
 
 use common::api::VersionState;
 use common::assignment::ServiceCredentials;

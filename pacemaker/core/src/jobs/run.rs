@@ -100,9 +100,11 @@ impl LogCommand for StartRun {
     }
 }
 
+/// The failure message of a command whose node was lost.
 pub const NODE_LOST_MESSAGE: &str =
     "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
+/// The failure of a command that has exited.
 pub fn command_failure(reason: &str) -> Failure {
     Failure::new(FailureCode::Exited, reason)
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The steps of the jobs that deploy, start and promote a version, in their order.
 
 use common::api::VersionState;
 use common::application::VersionSpec;

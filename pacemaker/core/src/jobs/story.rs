@@ -1,4 +1,4 @@
-//! The story of a job, and the commands that help after it, as the API shows them.
+//! Adds notices and findings to the story of a job.
 
 use common::id::JobId;
 use common::plan::PlanItem;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Finds the services that can be backed up, and the backups that a deletion or a deployment needs first.
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};

@@ -1,7 +1,4 @@
-//! Decides which processes are isolated, and what their networks must not reach. The hearts enforce it.
-//!
-//! The setting applies to processes that start from now on. An instance keeps the [`Confinement`] with which it was
-//! started, so a change restarts applications, one at a time (`change`). `view` reports what is left.
+//! Decides how the processes of an application are confined if they start now. `isolation` changes the setting.
 
 use common::id::{ApplicationId, NodeId, VersionNumber};
 use common::isolation::Confinement;
@@ -9,10 +6,12 @@ use common::isolation::Confinement;
 use crate::records::applications::{Application, Version};
 use crate::state::State;
 
+/// True if isolation is turned on for the cluster.
 pub fn is_isolated(state: &State) -> bool {
     state.network.isolation.is_on == Some(true)
 }
 
+/// The confinement that an application's exemption gives it, or the default if it is not exempt.
 pub fn exemption(state: &State, application: ApplicationId) -> Confinement {
     state.network.isolation.exempt.get(&application).copied().unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! The copies of services, of data that was set aside, and of the cluster's state: where they are, and how old.
 //!
-//! Every view and every recovery asks [`copies_of`]. `risks` turns the answer into advice.
+//! Every view and every recovery asks [`copies_of`]. `pacemaker_views::data::risks` turns the answer into advice.
 
 use std::cmp::Reverse;
 
@@ -98,6 +98,7 @@ fn current_copies(state: &State, application: &Application, service: &ServiceNam
     copies
 }
 
+/// Describes a copy that the pacemakers store.
 pub fn on_pacemakers(state: &State, kind: CopyKind) -> DataCopy {
     let nodes: Vec<NodeId> = state.nodes_with_role(Role::Pacemaker).map(|node| node.node.id).collect();
     let location = match nodes[..] {
@@ -125,6 +126,7 @@ pub fn stored_copy(state: &State, kind: CopyKind, files: &[Backup]) -> DataCopy 
     DataCopy { at: files.last().map(Backup::data_time), ..located }
 }
 
+/// Describes a copy by its location only, without a backup, a time or a test result.
 pub const fn copy(kind: CopyKind, location: String, nodes: Vec<NodeId>) -> DataCopy {
     DataCopy { kind, backup: None, at: None, location, nodes, is_proven: None }
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The credentials of services, and the current addresses of their managed servers.
 
 use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, ServiceSpec};

@@ -1,4 +1,4 @@
-//! Describes data that exists on one node only.
+//! Finds the application and the service that own data on a node, checks whether it is moving, and describes it.
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName, WorkspaceStub};
@@ -9,6 +9,17 @@ use crate::lookups::service_kinds::check_service;
 use crate::records::applications::Application;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
+
+/// A directory whose data is lost.
+#[derive(Debug)]
+pub struct LostData<'a> {
+    /// The application that has the directory: the service's server, if it has one.
+    pub owner: &'a Application,
+    /// The name of the directory in its owner.
+    pub name: &'a ServiceName,
+    /// The node that had the data.
+    pub node: NodeId,
+}
 
 /// The flag that a command needs for an application outside the default workspace.
 pub fn workspace_flag(workspace: &WorkspaceStub) -> String {
@@ -21,17 +32,6 @@ pub fn workspace_flag(workspace: &WorkspaceStub) -> String {
 /// Names the data of a service, such as "`db` of `shop` in workspace `staging`".
 pub fn describe_data(data: &StoredData) -> String {
     format!("`{}` of `{}` in workspace `{}`", data.service, data.application, data.workspace)
-}
-
-/// A directory whose data is lost.
-#[derive(Debug)]
-pub struct LostData<'a> {
-    /// The application that has the directory: the service's server, if it has one.
-    pub owner: &'a Application,
-    /// The name of the directory in its owner.
-    pub name: &'a ServiceName,
-    /// The node that had the data.
-    pub node: NodeId,
 }
 
 /// The lost directory of one service.

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Assembles the definition of an application from its records.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +73,7 @@ pub(crate) fn shared_channels(state: &State, id: ApplicationId) -> impl Iterator
         .map(|(number, subscription)| (number, Subscription { scope: Scope::Cluster, ..subscription.clone() }))
 }
 
+/// Converts settings to the variables of a definition.
 pub fn variables_of(settings: &Settings<Value>) -> Variables {
     settings.iter().map(|setting| (setting_key(setting.instance_type, setting.name), setting.value.clone())).collect()
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Chooses the nodes that can take an application's files, and so must be able to run the whole application.
 
 use common::application::VersionSpec;
 use common::id::{ApplicationId, NodeId};

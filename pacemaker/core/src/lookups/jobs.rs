@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Lists jobs, and finds the job of a service and the release of a job.
 
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::{Job, JobKind};
@@ -16,6 +16,7 @@ pub fn job_of_service(state: &State, application: ApplicationId, service: &Servi
         .rfind(|id| state.job(*id).is_some_and(|job| job.application == application))
 }
 
+/// The application and the version that a job works on.
 pub fn release_of(state: &State, job: JobId) -> Option<(&Application, &Version)> {
     let job = state.job(job)?;
     let application = state.applications.get(&job.application)?;

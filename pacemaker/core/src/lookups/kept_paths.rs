@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Finds the instances whose files are carried over to new kept paths, or are searched for data to keep.
 
 use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;

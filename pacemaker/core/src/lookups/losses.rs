@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Checks whether the data of a service is lost, and tells the user how to continue.
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName};
@@ -49,6 +49,7 @@ pub(crate) fn is_restoring(application: &Application, service: &ServiceName) -> 
         .is_some_and(|wanted| wanted.source().is_some())
 }
 
+/// Explains what happened to data that was lost with a node, and how to get it back.
 pub fn describe_loss(state: &State, data: &StoredData, node: NodeId) -> String {
     let owner = data_owners::owner_of_data(state, data).filter(|owner| is_restoring(owner, &data.service));
     if let Some(job) = owner.and_then(|owner| job_of_service(state, owner.id, &data.service)) {

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The state of a service's managed server, and whether any node can run it.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The original and the home workspace of a preview, and the private servers that run in a stopped application.
 
 use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
@@ -23,6 +23,7 @@ pub fn home_workspace<'a>(state: &'a State, application: &Application) -> Option
     state.workspaces.get(&home_of(state, application.workspace))
 }
 
+/// The workspace of the original if `workspace` belongs to a preview, and otherwise `workspace` itself.
 pub fn home_of(state: &State, workspace: WorkspaceId) -> WorkspaceId {
     if !state.supports(Feature::Previews) {
         return workspace;

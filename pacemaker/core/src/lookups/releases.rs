@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Checks whether a release can be added or dropped, and finds the instance types that it leaves untouched.
 
 use std::collections::BTreeSet;
 

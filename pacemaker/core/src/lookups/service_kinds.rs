@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The kind, the source and the other properties of an application's services.
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};

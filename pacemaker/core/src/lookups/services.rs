@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Checks that services are offered in a workspace, and finds the applications that borrow them.
 
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, PluginName, ServiceName, WorkspaceStub};

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Describes a directory by the service that users know, and gives the command that moves it.
 
 use common::api::data_copies::CopyKind;
 use common::api::nodes::StoredData;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Checks whether the standby of files can take over, and advises users whose machine is down.
 
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::time::Timestamp;
@@ -8,6 +8,51 @@ use crate::lookups::{data_owners, file_nodes, stored_data};
 use crate::records::applications::Application;
 use crate::records::replication::NodeCopy;
 use crate::state::State;
+
+/// A takeover that is possible now.
+#[derive(Debug)]
+pub struct TakeoverPlan {
+    /// The node that has the live files, and is down.
+    pub(crate) from: NodeId,
+    /// The copy that replaces the live files.
+    pub(crate) copy: NodeCopy,
+    /// The copy has all writes before this time.
+    at: Timestamp,
+}
+
+/// Returns the takeover that is possible for the files of an application, or else the reason why there is none.
+pub fn check_takeover(state: &State, owner: &Application) -> Result<TakeoverPlan, String> {
+    if owner.replication.is_some() {
+        return Err("the standby of a PostgreSQL takes over by itself".to_owned());
+    }
+    let Some((from, (copy, at))) = owner.data_node.zip(owner.file_standby.complete) else {
+        return Err("it has no standby with a complete copy".to_owned());
+    };
+    if owner.orders().filter_map(|order| order.moves()).any(|moves| moves.has_arrived || moves.is_takeover) {
+        return Err("it is being moved: wait, or abort its job, which `pm job list` shows".to_owned());
+    }
+    if !state.is_silent(from) {
+        let source = state.describe_node(from);
+        let command = stored_data::move_command(state, owner).unwrap_or_default();
+        return Err(format!("{source} responds, so no write needs to be lost: run {command}"));
+    }
+
+    let node = copy.node;
+    let target = state.describe_node(node);
+    if is_being_emptied(state, node) {
+        return Err(format!(
+            "its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"
+        ));
+    }
+    if !file_nodes::can_take_files(state, owner, node) {
+        return Err(format!(
+            "its standby is on {target}, which cannot run it now: \
+             `pm node show {node}` shows its state and what it has"
+        ));
+    }
+
+    Ok(TakeoverPlan { from, copy, at })
+}
 
 /// The advice for a service whose only machine does not respond.
 pub fn silent_machine(state: &State, application: &Application, service: &ServiceName) -> Option<String> {
@@ -64,49 +109,4 @@ pub fn describe_last_copy(state: &State, owner: &Application) -> Option<String> 
     }
 
     takeover_advice(state, owner).or_else(|| check_takeover(state, owner).err())
-}
-
-/// A takeover that is possible now.
-#[derive(Debug)]
-pub struct TakeoverPlan {
-    /// The node that has the live files, and is down.
-    pub(crate) from: NodeId,
-    /// The copy that replaces the live files.
-    pub(crate) copy: NodeCopy,
-    /// The copy has all writes before this time.
-    at: Timestamp,
-}
-
-/// Returns the takeover that is possible for the files of an application, or else the reason why there is none.
-pub fn check_takeover(state: &State, owner: &Application) -> Result<TakeoverPlan, String> {
-    if owner.replication.is_some() {
-        return Err("the standby of a PostgreSQL takes over by itself".to_owned());
-    }
-    let Some((from, (copy, at))) = owner.data_node.zip(owner.file_standby.complete) else {
-        return Err("it has no standby with a complete copy".to_owned());
-    };
-    if owner.orders().filter_map(|order| order.moves()).any(|moves| moves.has_arrived || moves.is_takeover) {
-        return Err("it is being moved: wait, or abort its job, which `pm job list` shows".to_owned());
-    }
-    if !state.is_silent(from) {
-        let source = state.describe_node(from);
-        let command = stored_data::move_command(state, owner).unwrap_or_default();
-        return Err(format!("{source} responds, so no write needs to be lost: run {command}"));
-    }
-
-    let node = copy.node;
-    let target = state.describe_node(node);
-    if is_being_emptied(state, node) {
-        return Err(format!(
-            "its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"
-        ));
-    }
-    if !file_nodes::can_take_files(state, owner, node) {
-        return Err(format!(
-            "its standby is on {target}, which cannot run it now: \
-             `pm node show {node}` shows its state and what it has"
-        ));
-    }
-
-    Ok(TakeoverPlan { from, copy, at })
 }

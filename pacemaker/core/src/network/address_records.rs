@@ -1,4 +1,4 @@
-//! Decides which A and AAAA records the cluster's hostname needs, so that visitors reach only live routers.
+//! Records the changes to the A and AAAA records of the cluster's hostname, which lead visitors to live routers.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Decides who may reach the ports of instances and databases. Each heart enforces it on its machine.
+//! Changes the network's settings, such as who may reach the ports of instances and databases. Hearts enforce them.
 
 use common::api::network::NetworkChange;
 use common::network::{self, Network};

@@ -1,4 +1,4 @@
-//! The networks that instances have to themselves: which names lead where, and which nodes must learn of a change.
+//! Renews the assignments of the instances that reach an application by name, after that application has changed.
 
 use std::collections::BTreeSet;
 

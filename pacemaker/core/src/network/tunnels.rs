@@ -1,7 +1,4 @@
-//! The tunnels of the nodes, and the progress of turning encryption on.
-//!
-//! Tunnels always listen, so a node can begin to use them at any time. The other nodes refuse its unencrypted
-//! connections only after it has reported that it uses the tunnels.
+//! Records what a node reports about its tunnel.
 
 use common::id::NodeId;
 use common::mesh::TunnelStatus;

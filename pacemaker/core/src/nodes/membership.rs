@@ -1,8 +1,4 @@
-//! Decides which nodes vote in the Raft group: pure rules for the leader's membership task.
-//!
-//! The number of voters should be odd (1, 3, 5). An even number tolerates no more failures than the odd number below
-//! it, and needs one more disk for each write. So learners wait until enough of them have caught up for the next odd
-//! number. These rules never demote a voter.
+//! Adds the removal of a pacemaker from the Raft group to the audit log.
 
 use common::id::NodeId;
 use common::protocol::Feature;

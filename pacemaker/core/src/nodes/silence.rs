@@ -1,10 +1,4 @@
-//! Detects roles of nodes that are silent, and roles that have come back.
-//!
-//! Hearts and routers are judged separately: a router that hangs must not make the instances on its machine lost, and
-//! a heart that hangs must not be waited for as a router.
-//!
-//! A node whose reports do not arrive may still answer the leader's direct probe. That is also a sign of life, but
-//! only for a limited time, because a node that cannot report is not reliable (`PROBED_TTLS_MAX`).
+//! Marks the role of a node as silent, or as heard again. `pacemaker_views::nodes::silence` decides when.
 
 use common::id::{InstanceId, NodeId};
 use common::node::{NodeState, Role};

@@ -1,4 +1,4 @@
-//! Software that a version needs but no node has, and its installation in the audit log.
+//! Adds the installation of software on a node to the audit log.
 
 use common::id::NodeId;
 use common::protocol::Feature;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! An alert: a problem that exists now, with the notification that reports it.
 
 use common::api::notifications::Notification;
 use common::time::Timestamp;
@@ -10,6 +10,7 @@ use crate::text::{tail, truncate, truncate_message};
 /// The lines of output in a message, and their bytes: Discord takes 2,000 characters for everything.
 const OUTPUT_LINES: usize = 10;
 const OUTPUT_BYTES: usize = 700;
+/// The length to which the title of a notification is truncated.
 pub const TITLE_BYTES: usize = 200;
 
 /// A problem that exists now.
@@ -27,6 +28,7 @@ pub struct Alert {
 }
 
 impl Alert {
+    /// Creates an alert, and truncates its title and text to their limits.
     pub fn new(scope: Scope, cause: String, title: &str, text: &str) -> Self {
         let notification = Notification {
             cause,
@@ -37,6 +39,7 @@ impl Alert {
         Self { place: scope, event: None, is_outage: false, notification }
     }
 
+    /// Adds the last lines of a process's output.
     pub fn with_output(mut self, output: &str) -> Self {
         let lines: Vec<&str> = output.lines().collect();
         let last_lines = lines.get(lines.len().saturating_sub(OUTPUT_LINES)..).unwrap_or_default();
@@ -44,10 +47,12 @@ impl Alert {
         self
     }
 
+    /// Sets whether the problem is an outage.
     pub fn outage_if(self, is_outage: bool) -> Self {
         Self { is_outage, ..self }
     }
 
+    /// Sets the time of the event that the alert reports.
     pub fn at(self, event: Timestamp) -> Self {
         Self { event: Some(event), ..self }
     }

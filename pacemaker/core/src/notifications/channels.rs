@@ -1,4 +1,4 @@
-//! Adding, removing and listing channels, and setting the mail server.
+//! Adding and removing channels, and setting the mail server and the heartbeat.
 
 use std::collections::VecDeque;
 

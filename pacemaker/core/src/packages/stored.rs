@@ -110,6 +110,7 @@ pub fn referenced_packages(state: &State) -> BTreeSet<Digest> {
     references(state).map(|package| package.digest.clone()).collect()
 }
 
+/// Every reference to a package by a version, a backup, a deleted application or a point.
 pub fn references(state: &State) -> impl Iterator<Item = &PackageReference> {
     state
         .all_versions()

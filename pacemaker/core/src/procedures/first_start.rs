@@ -127,10 +127,12 @@ impl ContinueFirstStart {
     }
 }
 
+/// The notice that the paths at which data was found are now kept.
 pub fn keeping_notice(paths: &[KeptPath], instead_of: &[KeptPath]) -> PlanItem {
     PlanItem::notice(keep::describe_found(paths, instead_of))
 }
 
+/// The notice that the correction of a first start was refused.
 pub fn not_corrected(rejection: &Rejection) -> PlanItem {
     PlanItem::notice(format!("could not correct the first start: {}", rejection.message))
 }

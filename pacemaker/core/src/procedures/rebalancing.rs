@@ -88,6 +88,7 @@ impl LogCommand for ContinueRebalancing {
     }
 }
 
+/// The running job that rebalances instances, with its progress.
 pub fn rebalancing_job(state: &State) -> Option<(JobId, &Rebalancing)> {
     state.procedures.iter().find_map(|(job, procedure)| {
         let Work::Rebalance(work) = &procedure.work else {

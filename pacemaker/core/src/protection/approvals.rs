@@ -136,6 +136,7 @@ impl LogCommand for UseApproval {
     }
 }
 
+/// True if `repetition` matches an approved request that has neither expired nor been used with another key.
 pub fn allows(request: &ApprovalRequest, repetition: &UseApproval, now: Timestamp) -> bool {
     request.fingerprint == repetition.fingerprint
         && request.view.approved_by.is_some()

@@ -633,7 +633,10 @@ pub struct Warm {
 /// An instance type with its release and application.
 #[derive(Clone, Copy, Debug)]
 pub struct TypeRef<'a> {
+    /// The application.
     pub application: &'a Application,
+    /// The release.
     pub version: &'a Version,
+    /// The instance type.
     pub spec: &'a InstanceTypeSpec,
 }

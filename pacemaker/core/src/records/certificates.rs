@@ -226,6 +226,7 @@ impl Certificates {
 /// A certificate that competes with others for the same name.
 #[derive(Clone, Copy, Debug)]
 pub struct RankedCertificate<'state> {
+    /// The certificate.
     pub certificate: &'state KnownCertificate,
     /// True if another authority has replaced its signer.
     pub has_old_signer: bool,

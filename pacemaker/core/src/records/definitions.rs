@@ -76,10 +76,12 @@ impl Definition {
         self.code.iter().flat_map(|code| &code.spec.instance_types)
     }
 
+    /// The instance type with this name.
     pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
         self.types().find(|spec| spec.name == *name)
     }
 
+    /// The services that the application's code uses.
     pub fn used_services(&self) -> impl Iterator<Item = &ServiceSpec> {
         self.code.iter().flat_map(|code| &code.spec.services)
     }
@@ -175,8 +177,11 @@ impl DataSource {
 /// The progress of a deployment that ends with a copy of data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataTransfer {
+    /// The job of the deployment.
     pub job: JobId,
+    /// The source of the data.
     pub source: DataSource,
+    /// The current stage.
     pub stage: TransferStage,
     /// The services that are left, the present one last.
     pub services: Vec<ServiceName>,
@@ -191,9 +196,13 @@ pub struct DataTransfer {
 /// The stages of a transfer. The last three repeat for each service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStage {
+    /// The release is not current yet.
     Deploying,
+    /// The transfer waits until the source can be backed up.
     Waiting,
+    /// The source's service is being backed up.
     BackingUp,
+    /// The backup is being restored into the application's service.
     Restoring,
 }
 

@@ -15,6 +15,7 @@ use crate::records::services::{Lenders, ServiceReference};
 /// A running job that consists of other jobs, its parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Procedure {
+    /// The kind of the procedure, with its progress.
     pub work: Work,
     /// The parts that have not ended.
     pub awaited: BTreeSet<JobId>,
@@ -46,18 +47,24 @@ impl Procedure {
 /// The kinds of procedures, each with its progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Work {
+    /// Returns an application to a point.
     Return(Box<Return>),
+    /// Makes a backup, and then restores it.
     Restore(DataRestore),
+    /// Spreads instances evenly over the nodes.
     Rebalance(Rebalancing),
+    /// Observes the start of a deployed release.
     FirstStart(FirstStart),
 }
 
 /// A deployment that observes the start of its release.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FirstStart {
+    /// The facts of the project by which the start is judged.
     pub observation: Observation,
     /// True for the first start of a manifest that no user has written. Other starts are only visited.
     pub is_first: bool,
+    /// The current stage.
     pub stage: FirstStartStage,
 }
 
@@ -90,6 +97,7 @@ pub(crate) enum Progress {
 pub struct Rebalancing {
     /// The moves that it may still begin.
     pub(crate) left: usize,
+    /// The move that is in progress.
     pub moving: Option<InstanceMove>,
 }
 
@@ -117,6 +125,7 @@ pub(crate) enum RestoreStage {
 /// The return of an application to a point.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Return {
+    /// The number of the point.
     pub point: u64,
     /// The time of the point.
     pub(crate) at: Timestamp,

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Adds a version to the state, and drops old versions that are no longer needed.
 
 use std::collections::BTreeSet;
 

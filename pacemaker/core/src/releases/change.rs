@@ -193,6 +193,7 @@ impl ChangeSettings {
         Ok(())
     }
 
+    /// Sets and unsets the changed variables in `settings`.
     pub fn apply_to(&self, settings: &mut Settings<Value>) {
         for (instance_type, changes) in &self.changes {
             let target = match instance_type {

@@ -1,4 +1,4 @@
-//! The settings that a release generates, requires and uses.
+//! The secrets that a release generates, and the required settings that it lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Weights: a release gets a share of the visitors before it becomes current.
 //!
 //! Such a trial ends when the release is promoted or stopped, when another release becomes current, or when the leader
-//! finds that it is worse than the current release. `verdict` has that rule.
+//! finds that it is worse than the current release. `pacemaker_views::releases::weights::verdict` has that rule.
 
 use std::collections::BTreeMap;
 

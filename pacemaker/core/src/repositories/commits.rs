@@ -1,4 +1,4 @@
-//! Compares the branch with the live release, and explains a difference.
+//! Compares the commits of the branch with the live release.
 
 use common::repository::Fetched;
 

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The hostnames of the cluster and of applications, and the instance type that answers at each.
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationName, HostPattern, InstanceTypeName, WorkspaceStub};
@@ -118,6 +118,7 @@ pub(crate) fn generated_hostname(
     format!("{instance_type}.{application}.{workspace}.{cluster}").to_ascii_lowercase()
 }
 
+/// The public instance types of a version.
 pub fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
     version.types().filter(|instance_type| instance_type.is_public())
 }

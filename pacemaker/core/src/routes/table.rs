@@ -178,6 +178,7 @@ pub fn serving_instances<'a>(
     choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or_default().into_iter().copied().collect()
 }
 
+/// Tells routers when an instance may sleep, and which node wakes it. None if its type never sleeps.
 pub fn sleep(state: &State, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Sleep> {
     Some(Sleep {
         after: instance_type.sleep?,
@@ -186,6 +187,7 @@ pub fn sleep(state: &State, instance: &Instance, instance_type: &InstanceTypeSpe
     })
 }
 
+/// An instance as a backend of a route. None if its node or its port is unknown.
 pub fn backend(state: &State, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Backend> {
     let address = state.node_summary(instance.node)?.address;
     Some(Backend {

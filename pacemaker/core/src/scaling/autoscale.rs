@@ -1,5 +1,4 @@
-//! Automatic scaling. The leader measures each `ScaledType`, a `Scaler` decides, and [`Autoscale`] records the
-//! new quantity with its reason.
+//! Records the quantity that automatic scaling has chosen, with its reason. `pacemaker_views::scaling` decides it.
 
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::protocol::Feature;

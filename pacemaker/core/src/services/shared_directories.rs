@@ -1,7 +1,7 @@
-//! Directories from an offer of shared storage (`common::shared_directory`).
+//! Checks the storage of directories that come from an offer of shared storage (`common::shared_directory`).
 //!
-//! They are not among `Version::directories`, so they tie no instance to a node, are not lost with a node, and leave
-//! an exclusive type its lease.
+//! These directories are not among `Version::directories`, so they tie no instance to a node, are not lost with a node,
+//! and leave an exclusive type its lease.
 
 use common::manifest::service::FILESYSTEM;
 use common::shared_directory::SharedStorage;

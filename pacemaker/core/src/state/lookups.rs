@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Simple lookups of records, which all subjects use. Questions that need a subject's rules are in `crate::lookups`.
 
 use common::application::InstanceTypeSpec;
 use common::assignment::PackageReference;
@@ -24,6 +24,7 @@ impl State {
         self.network.is_closed == Some(true)
     }
 
+    /// The application with this ID, or the refusal for an unknown application.
     pub fn find_application(&self, id: ApplicationId) -> Result<&Application, Rejection> {
         self.applications
             .get(&id)
@@ -116,6 +117,7 @@ impl State {
         self.log_drains.by_application.get(&application).map_or(&[], Vec::as_slice)
     }
 
+    /// Names a node in a message, such as `node 3 (web-1)`.
     pub fn describe_node(&self, node: NodeId) -> String {
         match self.nodes.get(&node) {
             Some(record) => format!("node {node} ({})", record.node.description.name),

@@ -1,4 +1,4 @@
-//! The toolchains of managed PostgreSQL servers, and of the clients that work on their data.
+//! The toolchains of managed PostgreSQL servers.
 //!
 //! A server's release has a toolchain for each major version of which it has data. The server runs the toolchain that
 //! matches its live data, or the node's program if there is none. So its build changes only with a new release.
@@ -24,6 +24,7 @@ pub fn current_major() -> Option<u32> {
     Tool::find(tools::POSTGRES)?.default_series?.parse().ok()
 }
 
+/// The major version that a tool asks for. None unless the request is a plain number.
 pub fn major_of(tool: &ToolSpec) -> Option<u32> {
     tool.wanted.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Keeps the firewalls, the isolation and the log drains in the assignments of nodes up to date.
 
 use common::id::{ApplicationId, LogDrainId, NodeId};
 use common::protocol::Feature;

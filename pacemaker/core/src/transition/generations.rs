@@ -1,4 +1,6 @@
-//! UNDOCUMENTED
+//! Compares what a transition touched with what was there before, and advances the generations.
+//!
+//! `consequences::finish` calls these methods at the end of every command.
 
 use std::collections::BTreeSet;
 

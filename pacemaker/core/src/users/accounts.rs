@@ -1,4 +1,4 @@
-//! Users and groups: who can log in, and with which roles.
+//! Users and groups: who can log in, with which roles, and when their sessions at applications end.
 
 use std::collections::BTreeSet;
 

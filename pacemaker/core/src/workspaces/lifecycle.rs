@@ -1,4 +1,4 @@
-//! Workspaces, which contain applications.
+//! Creating and deleting workspaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,6 +95,7 @@ impl LogCommand for DeleteWorkspace {
     }
 }
 
+/// The workspace with this stub, or a refusal that says how to create it.
 pub fn find_workspace<'a>(state: &'a State, stub: &WorkspaceStub) -> Result<&'a Workspace, Rejection> {
     state.workspace_by_stub(stub).ok_or_else(|| {
         RejectionCode::WorkspaceNotFound

@@ -52,8 +52,11 @@ impl LogCommand for LimitWorkspace {
 /// The resources that a version, an application or a workspace asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
+    /// The number of instances.
     pub instances: u64,
+    /// The sum of the instances' memory limits, in bytes.
     pub memory: u64,
+    /// The number of services.
     pub services: u64,
 }
 
@@ -103,6 +106,7 @@ struct SplitUsage {
     extra: Usage,
 }
 
+/// The resources that the applications of a workspace ask for, without the `excluded` application.
 pub fn usage(state: &State, workspace: WorkspaceId, excluded: Option<ApplicationId>) -> Usage {
     state
         .applications

@@ -1,4 +1,4 @@
-//! The next work on each archive, and the problems of archives.
+//! The goal for the archive of each service. `pacemaker_views::data::archives::plans` derives the next work from it.
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;

@@ -1,4 +1,4 @@
-//! Backups of the cluster itself in a bucket: when one is due, and which are kept.
+//! Backups of the cluster itself in a bucket: how they are ordered and recorded, and which are kept.
 //!
 //! Their objects are recorded like those of services, so the leader deletes the objects that are no longer kept.
 

@@ -1,6 +1,4 @@
-//! Nightly backups, which every database and directory has until a user sets a schedule or turns them off.
-//!
-//! They are not recorded as a schedule: the leader finds what is due from the time of the last backup.
+//! The nightly schedule, which every database and directory has until a user sets another or turns backups off.
 
 use common::api::services::BackupPlan;
 use common::id::ServiceName;

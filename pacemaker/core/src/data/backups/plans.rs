@@ -1,4 +1,4 @@
-//! The backups that a service has: which are kept, and when the schedule requires the next.
+//! Setting the backup schedule of a service, and dropping the backups that are no longer kept.
 
 use common::api::backups::{BackupReason, FileConsistency};
 use common::api::services::BackupPlan;

@@ -1,7 +1,7 @@
 //! Sets: backups of all services of an application, which are restored together.
 //!
 //! Databases are read before files, so that a row finds the upload that it names. A restore loads all backups before it
-//! replaces any data (`switching`). If one fails to load, the other restores are canceled.
+//! replaces any data (`restores::switching`). If one fails to load, the other restores are canceled.
 
 use std::collections::BTreeMap;
 

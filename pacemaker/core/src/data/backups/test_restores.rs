@@ -1,8 +1,4 @@
-//! Test restores: which backups are due for one, and the record of the result. A backup that cannot be restored does
-//! not count as a backup.
-//!
-//! The newest backup of each service is tested as soon as it is made. If it is large, that test loads only the schema,
-//! and a full test follows once a week. The end of an archive is tested after a full test of a backup.
+//! Records the result of a test restore. A backup that cannot be restored does not count as a backup.
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};

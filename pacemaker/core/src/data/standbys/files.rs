@@ -3,8 +3,8 @@
 //! ```text
 //! Place ─► the leader copies the changes ─► Copied ─► … ─► the machine is lost ─► a user lets the copy take over
 //! ```
-//! All directories of an application are on one node, so they share one standby. `takeover` continues with the standby,
-//! and rescues what the old machine has. `explain` describes the standby to users.
+//! All directories of an application are on one node, so they share one standby. `data::takeover` continues with the
+//! standby, and the submodule `takeover` rescues what the old machine has.
 
 pub mod takeover;
 

@@ -3,9 +3,9 @@
 //! ```text
 //! UpdateStandby ─► in sync ─► Promote ─► in sync ─► UpdateStandby ─► in sync ─► EndUpdate
 //! ```
-//! `standbys::postgres::decision` derives each step from the releases that the two servers run, so an election or a
-//! failover needs no special case. Both instances belong to the current release until the end. Its `adopted` names the
-//! new release for each instance that already runs it.
+//! `pacemaker_views::data::standbys::postgres::decision` derives each step from the releases that the two servers run,
+//! so an election or a failover needs no special case. Both instances belong to the current release until the end. Its
+//! `adopted` names the new release for each instance that already runs it.
 
 use common::api::VersionState;
 use common::id::{ApplicationId, NodeId, VersionNumber};

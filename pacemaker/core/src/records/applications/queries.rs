@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Questions that an application or a version can answer from its own record.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,6 +15,7 @@ use crate::limits::{CRON_CLOCK_SLACK, CRON_GRACE};
 /// A period in which something that was due lacked capacity, by the wall clocks of leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortage {
+    /// The time when the shortage began.
     pub since: Timestamp,
     /// The last known time of the shortage.
     pub until: Timestamp,
@@ -52,10 +53,12 @@ impl Shortages {
         self.0.remove(&Some(application));
     }
 
+    /// The shortage of an application, or of all applications if `key` is None.
     pub fn get(&self, key: Option<ApplicationId>) -> Option<Shortage> {
         self.0.get(&key).copied()
     }
 
+    /// Every shortage, with its application if it concerns only one.
     pub fn iter(&self) -> impl Iterator<Item = (Option<ApplicationId>, Shortage)> {
         self.0.iter().map(|(key, shortage)| (*key, *shortage))
     }

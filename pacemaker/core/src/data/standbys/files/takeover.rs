@@ -1,4 +1,4 @@
-//! Letting the standby of files take over, and rescuing what only the old machine has.
+//! The end of a takeover (`data::takeover`): recording the arrival, and rescuing what only the old machine has.
 //!
 //! ```text
 //! TakeOver ─► routers and peers drop the old instances ─► the copy is put in place ─► the rest is like a move

@@ -1,4 +1,4 @@
-//! Explains the servers of a database: in `pm why`, `pm service show`, the cluster's status and the audit log.
+//! Describes the steps of a database's replication for the audit log.
 
 use crate::data::standbys::postgres::{ReplicationStep, StepReplication};
 use crate::log_command::AuditMessage;

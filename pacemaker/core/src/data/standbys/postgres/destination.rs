@@ -1,4 +1,4 @@
-//! Finds the next step for the servers of a database, and the role that each of them gets.
+//! Checks whether a PostgreSQL server with a standby can move to a node, which needs the same version of ICU.
 
 use common::id::NodeId;
 use common::manifest::service::{POSTGRES, server};
@@ -29,6 +29,7 @@ pub(super) fn check_destination(state: &State, server: &Application, node: NodeI
     Ok(())
 }
 
+/// The versions that a node reports for its PostgreSQL runtime, including the entry for ICU.
 pub fn postgres_versions(node: &NodeRecord) -> impl Iterator<Item = &str> {
     let runtime = server(POSTGRES).map(|kind| kind.runtime);
     node.node
