@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Applications as users see them, and the applications that expire.
+//!
+//! `view` shows them in the API, `disk_usage` and `series` attribute figures to them, and `holes` finds insecure
+//! recipes.
 
 pub mod disk_usage;
 pub mod holes;

@@ -1,11 +1,6 @@
-//! Certificates of hostnames: who signs them, which exist, and which are due.
+//! Certificates of hostnames: which the leader must obtain (`due`), and how the API shows them (`view`).
 //!
-//! ```text
-//! hostnames ──due_certificates(now)──► an authority ──► KeepCertificate ──► routers
-//!                                                  └──► RecordCertificateFailure ──► later
-//! ```
-//! The leader obtains the certificates, and challenges of an authority do not enter the state. Keys are sealed, and
-//! only pacemakers can open them.
+//! `pacemaker_core::certificates` describes how a certificate gets from the authority to the routers.
 
 pub mod due;
 pub mod view;

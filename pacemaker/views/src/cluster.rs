@@ -1,3 +1,3 @@
-//! The cluster itself: its settings, its workspaces, and the active protocol version.
+//! Views of the cluster as a whole.
 
 pub mod outdated;

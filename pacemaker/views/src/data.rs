@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! The data of services and of the cluster: the work that is due on it, and what users are told about it.
+//!
+//! `copies` shows where the copies are, and `risks` turns that into advice. `obstacles` says what a job on data waits
+//! for. Each other module has the leader's decisions for its namesake in `pacemaker_core::data`.
 
 pub mod archives;
 pub mod backups;

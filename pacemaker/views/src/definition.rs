@@ -1,12 +1,8 @@
-//! The definition of an application: all that users have specified for it.
+//! Derives new definitions of applications, and shows what a change would do.
 //!
-//! ```text
-//! records ─definition─► Definition ─an operation─► Definition ─compile─► Define ─► records, and perhaps a release
-//!                            └──────────── compare ────────┘
-//! ```
-//!
-//! Operations name every field, so a new field does not compile until each of them handles it. Commands that change a
-//! single part, such as `Scale`, are compared in the same way: see `Baseline`.
+//! `operations`, `document`, `previews` and `deleted` derive a definition, and `compile` turns it into the command that
+//! `pacemaker_core::definition` stores. `baseline` compares an application before and after any command, including
+//! commands that change a single part, such as `Scale`. The other modules add effects and risks to that comparison.
 
 pub mod baseline;
 pub mod compile;
@@ -35,7 +31,7 @@ pub fn definition(state: &State, workspace: &WorkspaceStub, name: &ApplicationNa
     state.deployed_to(workspace, name).map(|application| definition_of(state, application)).unwrap_or_default()
 }
 
-/// True if commands have changed its settings since a release was created.
+/// True if commands have changed an application's settings since a release was created.
 pub fn has_changed_since(application: &Application, release: &Version) -> bool {
     if application.current.is_some_and(|current| release.number >= current) {
         return false;

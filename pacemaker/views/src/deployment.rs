@@ -4,8 +4,8 @@
 //! request ─► settings ─► images ─► services ─► tools ─► kept paths ─► Deployment ─► records and a job
 //! ```
 //! To read how it works, start with [`derive_deployment`]. Its steps are methods of a `Draft`: `draft` has the
-//! first and the last steps, and each subject in the diagram has its own file. Then read `command`, which stores the
-//! result.
+//! first and the last steps, and each subject in the diagram has its own file. Then read `pacemaker_core::deployment`,
+//! which stores the result.
 //!
 //! The caller does the IO: it seals secrets, passes in the reports of the nodes, and looks up the images that the
 //! function asks for.

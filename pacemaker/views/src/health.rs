@@ -1,11 +1,12 @@
 //! Health as visitors experience it, without any configuration.
 //!
-//! - `pages`: a release whose front page has broken does not become current.
-//! - `watch`: a release whose requests fail afterwards is rolled back.
-//! - `hung`: an instance that has stopped answering is restarted.
+//! - `pages`: the front pages to compare before a release becomes current.
+//! - `watch`: the requests that show whether a rollback would help.
+//! - `hung`: the instances that have stopped answering, and must be restarted.
 //! - `condition`: the state that all views show.
+//! - `databases`: the explanation for a database that is down.
 //!
-//! The rules are here. The leader's duties send the requests, through the hearts, and record the results.
+//! The leader's duties send the requests, through the hearts, and `pacemaker_core::health` records the results.
 
 pub mod condition;
 pub(crate) mod databases;

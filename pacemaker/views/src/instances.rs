@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Instances: where they should run, what their nodes are told, and how they are explained.
+//!
+//! To read how an instance starts, read `placement`, which plans its next action on a node that `candidates` chooses.
+//! Then `assignment` tells the node what to run, and `observe` turns the node's reports into actions.
 
 pub mod assignment;
 pub(crate) mod candidates;

@@ -1,7 +1,6 @@
-//! Decides which processes are isolated, and what their networks must not reach. The hearts enforce it.
+//! The boundary that the networks of isolated processes must not cross. The hearts enforce it.
 //!
-//! The setting applies to processes that start from now on. An instance keeps the `Confinement` with which it was
-//! started, so a change restarts applications, one at a time (`change`). `view` reports what is left.
+//! `view` reports where the isolation differs from the setting.
 
 pub mod view;
 

@@ -1,13 +1,7 @@
-//! Jobs: work that the cluster owns, and continues even if the client disconnects.
+//! The leader's plans for jobs, and the explanations of jobs.
 //!
-//! ```text
-//! Running ──every step succeeded──► Succeeded
-//!    ├──a step failed─────────────► Failed    what it started is undone
-//!    └──a user aborted────────────► Aborted   what it started is undone
-//! ```
-//! A job can be undone until its version becomes current (`Transition::hand_over`, in the step `promote`). After that
-//! it can only continue. Undoing only changes goals: the planner then withdraws, stops and removes what the job had
-//! started, while the current version serves as before. One-off commands (`run`) are jobs too, and run alongside.
+//! `build`, `run` and `switch` plan the actions that depend on reports, and `silence` gives up on silent nodes.
+//! `explain`, `waits` and `story` describe a job to users. `pacemaker_core::jobs` has the life cycle of a job.
 
 pub(crate) mod build;
 pub mod explain;

@@ -1,10 +1,4 @@
-//! Kept paths (`application.keep`, `pm keep`), and how an application begins to keep a path.
-//!
-//! ```text
-//! a new version is about to use a new path ─► all versions keep it ─► their instances stop ─► they may start again
-//! ```
-//! The heart carries the files over before the next process starts, whichever version that process belongs to. So
-//! release commands, a failed deployment and a rollback all find the same data.
+//! Kept paths (`application.keep`, `pm keep`): what hearts are told to keep, and the new paths that they report.
 
 use std::collections::BTreeSet;
 
@@ -106,7 +100,7 @@ pub fn has_reports_of(state: &State, id: ApplicationId, reports: &NodeReports) -
         .all(|instance| reports.hearts.contains_key(&instance.node) || is_silent(state, instance))
 }
 
-/// The jobs that wait for a [search](Self::due_search).
+/// The jobs that wait for a [search](pacemaker_core::lookups::kept_paths::due_search).
 pub fn due_searches(state: &State) -> impl Iterator<Item = JobId> {
     state
         .applications()

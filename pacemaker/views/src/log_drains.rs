@@ -1,4 +1,4 @@
-//! Log drains: adding and removing them, assigning them to nodes, and adding up what the nodes report.
+//! Log drains: assigning them to nodes, and adding up what the nodes report.
 //!
 //! Hearts do the sending. Their figures are in their reports, and never enter the log.
 

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Views of managed servers: servers that run from an image, and servers whose programs are missing.
 
 pub mod images;
 pub mod programs;

@@ -1,4 +1,7 @@
-//! Nodes: how they join, describe themselves, report, and are drained and removed.
+//! Decisions and explanations about nodes.
+//!
+//! `silence` detects nodes that have stopped reporting, `membership` chooses the voters, and `shutdown` says what can
+//! leave a machine. `offers` and `explain` compare nodes with what an application needs.
 
 pub(crate) mod explain;
 pub mod membership;

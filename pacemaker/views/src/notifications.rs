@@ -1,11 +1,8 @@
-//! Notifications: one message for each problem, and one when it is over.
+//! Finds the problems that notifications announce.
 //!
-//! ```text
-//! state, machines, statistics ──► alerts ──NoteIncidents──► each channel's outbox ──sent──► NoteDelivery
-//! ```
-//! An `Alert` is a problem that exists now. The leader finds the alerts again and again, and records only the
-//! differences. Messages are in the log before they are sent, so a new leader continues where the previous leader
-//! stopped.
+//! The leader finds the alerts again and again, and `pacemaker_core::notifications` records only the differences.
+//! `alerts` finds them in the state, `figures` in the statistics, and `held` in repositories. `endings` decides whether
+//! a problem is over.
 
 mod alert;
 pub mod alerts;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The leader's decisions that continue a procedure: the next move of a rebalancing, and the steps of `first_start`.
 
 pub mod first_start;
 

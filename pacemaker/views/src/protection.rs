@@ -1,12 +1,8 @@
-//! Protected applications: whatever a token does to such an application can be undone for a week.
+//! Decides what a request to a protected application needs first: a point, or an approval.
 //!
-//! ```text
-//! a request that may write to data ────────► MakePoint, after backups if needed ──► the request
-//! a request that would end the guarantee ──► AskApproval ──► DecideApproval ──► the same request ──► UseApproval
-//! ```
-//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins
-//! and ends a protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a
-//! point.
+//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. `changes` finds
+//! the points that a change needs. `pacemaker_core::protection` describes the guarantee, and records points and
+//! approvals.
 
 pub mod changes;
 pub mod policy;

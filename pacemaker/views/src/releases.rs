@@ -1,7 +1,5 @@
-//! Releases: a version with the settings that it runs with.
-//!
-//! Each release is a separate `Version` that repeats the deployed version, so
-//! it is started, checked, routed, kept warm and rolled back like any other version.
+//! Views and checks of releases: their source (`deploy`), their settings (`overrides`, `required`, `reveal`), and their
+//! share of the visitors (`weights`).
 
 pub mod deploy;
 pub mod overrides;

@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Routes as routers and users see them, and who may pass the login in front of an application.
+//!
+//! `table` is what routers get, and `waits` describes the routers that are behind. `addresses` builds URLs, and `rules`
+//! shows the rules for visitors.
 
 pub mod addresses;
 pub mod rules;

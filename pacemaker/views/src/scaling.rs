@@ -1,3 +1,3 @@
-//! UNDOCUMENTED
+//! The leader's decisions about the number of instances.
 
 pub mod autoscale;

@@ -1,11 +1,7 @@
-//! Services that the platform provides for applications, such as a database.
+//! The work that providers must do for services, and the variables and directories that services give to processes.
 //!
-//! ```text
-//! a job's step `services` ──service_work──► the leader asks providers ──► RecordServices ──► the job goes on
-//! ```
-//! A deployment creates services, or changes them to match its manifest. Deleting the application removes them with
-//! their data. A service that a later manifest omits stays until then. If the leader dies between the work and its
-//! record, the next leader repeats the work. Backups, standbys and moves of their data are in `data`.
+//! A job waits for [`service_work`], but not for the work in `cleanup` and `renewal`. `pacemaker_core::services`
+//! records the results.
 
 pub mod cleanup;
 pub mod offers;

@@ -1,7 +1,4 @@
-//! The toolchains of releases: which tools a release asks for, which versions it keeps, and what its build has chosen.
-//!
-//! There is no list of toolchains. They are packages that releases refer to, so they are replicated, backed up and
-//! deleted like any other.
+//! The toolchains of releases: which tools a release asks for, which versions it keeps, and what its build must choose.
 
 pub mod servers;
 pub(crate) mod view;

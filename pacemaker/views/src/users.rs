@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Lookups for authorizing requests: scopes, `tokens` and `ssh_keys`. `changes` reads the audit log.
 
 pub mod changes;
 pub mod ssh_keys;

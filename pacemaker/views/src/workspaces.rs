@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The registries of a workspace, and the resources that it uses now. `usage` has the monthly figures.
 
 pub mod usage;
 

@@ -1,4 +1,7 @@
-//! UNDOCUMENTED
+//! Decides which backups the leader makes, tests and deletes.
+//!
+//! `plans`, `nightly` and `cluster` find the backups that are due, and `test_restores` the tests. `buckets` and
+//! `replaced` find what can be deleted. `failing` reports the problems.
 
 pub mod buckets;
 pub mod cluster;

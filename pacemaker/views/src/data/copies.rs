@@ -1,6 +1,6 @@
-//! The copies of services, of data that was set aside, and of the cluster's state: where they are, and how old.
+//! Shows the copies of services and of the cluster's state: where they are, and how old.
 //!
-//! Every view and every recovery asks `copies::copies_of`. `risks` turns the answer into advice.
+//! The copies of a service come from `pacemaker_core::lookups::copies`.
 
 use common::api::data_copies::{CopyKind, DataCopy};
 use common::api::services::{BackupView, EarlierFiles};

@@ -1,10 +1,4 @@
-//! Moving files to another node: those of an application, or of its managed server.
-//!
-//! ```text
-//! MoveFiles ─► copied while it runs ─► it stops ─► last changes are copied ─► it belongs to the new node ─► it runs
-//! ```
-//! A move uses an order for backups (`backups`). The files also stay on the old node: if a step fails, or the
-//! application does not start on the new node, it runs on the old one again.
+//! The leader's checks while it moves files to another node. `draining` finds the moves that a drain needs.
 
 pub mod draining;
 

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! The state of a managed server during a restore. `dropped` reports databases that are missing.
 
 pub mod dropped;
 

@@ -1,4 +1,4 @@
-//! Standbys: a PostgreSQL server has a synchronous standby, and files have an asynchronous standby.
+//! Decisions and explanations for the synchronous standby of PostgreSQL, and the asynchronous standby of files.
 
 pub mod files;
 pub mod postgres;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Upgrades of managed servers: whether the new programs were fetched, and which old data must be deleted.
 
 use common::id::ApplicationId;
 use common::job::JobState;

@@ -264,7 +264,7 @@ impl Baseline {
     }
 }
 
-/// Applies commands to this copy of the state. Returns their effects.
+/// Applies commands to a copy of the state. Returns their effects.
 ///
 /// # Errors
 /// The first refusal.
@@ -295,7 +295,7 @@ pub fn rehearse(
 /// Applies a command to a copy of the state, as if it were the next in the log.
 ///
 /// # Errors
-/// As [`apply`](Self::apply).
+/// As [`State::apply`].
 pub fn apply_next(state: &mut State, command: &Command, now: Timestamp) -> Result<Outcome, Rejection> {
     let index = Generation(state.applied().0.saturating_add(1));
     state.apply(command, &ApplyContext { now, index })

@@ -1,4 +1,4 @@
-//! The definitions of deleted applications, which are kept as long as their final backups.
+//! Derives the definition with which a deleted application comes back.
 
 use common::api::definitions::Stopped;
 use common::id::{ApplicationName, WorkspaceStub};

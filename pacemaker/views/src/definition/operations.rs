@@ -1,4 +1,6 @@
-//! The operations on a definition. None of them uses `..`, so each must say what it does with a new field.
+//! The operations on a definition that the proposer carries out: promoting, publishing, following and undeleting.
+//!
+//! None of them uses `..`, so each must say what it does with a new field.
 
 use common::id::HostPattern;
 use pacemaker_core::definition::operations::{add_services, follow_access, follow_each, merge, merge_variables, union};

@@ -1,4 +1,4 @@
-//! The definition that an application gets back from a point, and the effects of a return that no definition shows.
+//! The effects of returning to a point that no definition shows, and the warning about a lost channel.
 
 use common::api::comparison::Risk;
 use pacemaker_core::State;

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Explains why the managed server of a database is down.
 
 use common::api::data_copies::DataCopy;
 use common::id::ServiceName;

@@ -1,4 +1,4 @@
-//! The comparison of `GET /` in a new release and in the current release, before visitors reach the new release.
+//! Finds the instances whose responses to `GET /` the leader compares, before visitors reach a new release.
 
 use common::api::conditions::PageResponse;
 use common::id::JobId;

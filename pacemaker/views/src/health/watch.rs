@@ -1,6 +1,4 @@
-//! The rollback of a release whose requests fail after the switch.
-//!
-//! Only a switch that compared pages begins a watch, and a rollback compares none. So releases never alternate.
+//! Chooses the requests that show whether a rollback would help a release that fails after the switch.
 
 use common::id::{ApplicationId, InstanceTypeName};
 use pacemaker_core::State;

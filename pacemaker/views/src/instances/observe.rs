@@ -1,4 +1,4 @@
-//! Transfers news from the reports of hearts and routers about instances into the state.
+//! Plans the actions that record news about instances from the reports of hearts and routers.
 //!
 //! Each report contains the complete current state, so only differences are proposed, and a lost report costs only
 //! time.

@@ -1,4 +1,4 @@
-//! Builds: which node builds a job's version, and the result.
+//! Plans builds and release commands: chooses their node, and turns its reports into actions.
 
 use std::cmp::Reverse;
 

@@ -1,10 +1,4 @@
-//! One-off commands in an application. They are jobs too, but run independently of the jobs that change it.
-//!
-//! ```text
-//! Running ──its node says that it has ended──► Succeeded, Failed
-//!    ├──its node is lost─────────────────────► Failed    it may have done anything, and is not run again
-//!    └──a user aborted───────────────────────► Aborted
-//! ```
+//! Plans the actions that record the progress of one-off commands.
 
 use pacemaker_core::action::Action;
 use pacemaker_core::jobs::run::{NODE_LOST_MESSAGE, command_failure};

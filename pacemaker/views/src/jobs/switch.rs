@@ -1,8 +1,4 @@
-//! The meaning of each step of a job, in one place each: how it begins, when it is done, and what follows.
-//!
-//! `job_steps::settle` runs at the end of every command that changed an application. Steps whose condition is in
-//! the state succeed there, in the same entry of the log. Only steps that depend on reports of routers need
-//! [`Action::CompleteStep`].
+//! Completes the steps of a job that depend on reports of routers. `pacemaker_core::job_steps` has the other steps.
 
 use common::id::InstanceId;
 use common::job::StepName;

@@ -1,4 +1,4 @@
-//! The networks that instances have to themselves: which names lead where, and which nodes must learn of a change.
+//! The networks that instances have to themselves: which names lead where.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! The runtimes that nodes offer, and whether a node is suitable for an instance type.
+//! Compares the requirements of a version with the runtimes that nodes offer.
 
 use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, RuntimeSpec, VersionSpec};

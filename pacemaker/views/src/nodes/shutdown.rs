@@ -1,4 +1,4 @@
-//! Drains a node whose machine shuts down, until its agent registers again.
+//! Finds out whether other nodes can take over the work of a machine that shuts down.
 
 use common::id::NodeId;
 use common::instance::InstanceState;

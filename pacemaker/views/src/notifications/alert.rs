@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Builds an alert about an application, with the cause that identifies it.
 
 use common::id::ApplicationId;
 use pacemaker_core::State;
@@ -16,6 +16,7 @@ pub(super) fn alert(state: &State, id: ApplicationId, cause: &str, summary: &str
     Some(Alert::new(Scope::Application(owner), cause, &title, text))
 }
 
+/// The key that identifies one problem of an application.
 pub(crate) fn cause_of(application: ApplicationId, part: &str) -> String {
     format!("application/{application}/{part}")
 }

@@ -1,4 +1,4 @@
-//! Adding, removing and listing channels, and setting the mail server.
+//! Shows channels and their problems, and decides when the heartbeat is due.
 
 use common::api::notifications::ChannelView;
 use common::id::ChannelId;

@@ -13,7 +13,7 @@ use pacemaker_core::records::repositories::{BRANCH, FetchRecord};
 use crate::notifications::alert;
 use crate::repositories::held::held_commit;
 
-/// `held::held_commit` without the repository's address and errors, which only developers may see.
+/// `repositories::held::held_commit` without the repository's address and errors, which only developers may see.
 pub fn redacted_held_commit(state: &State, id: ApplicationId) -> Option<HeldCommit> {
     let mut held = held_commit(state, id)?;
     let show = ("show", "has the details");

@@ -1,5 +1,4 @@
-//! Makes room on a crowded disk by dropping the versions with the oldest packages, and then deleted
-//! applications.
+//! Chooses what to drop from a crowded disk: the versions with the oldest packages, and then deleted applications.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Packages: committed when a majority stores them, and deleted when nothing needs them.
+//! Decides who may deploy a stored package, and whether anything still needs it.
 
 use common::digest::Digest;
 use common::protocol::Feature;

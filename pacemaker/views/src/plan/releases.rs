@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Plans automatic rollbacks, and stops releases that have been kept warm long enough.
 
 use pacemaker_core::action::Action;
 use pacemaker_core::jobs::lifecycle::is_busy_with;
@@ -14,6 +14,7 @@ pub(crate) fn plan_rollback(new_plan: &PlanBuilder<'_>, application: &Applicatio
     Some(Action::AutoRollback { application: application.id, from })
 }
 
+/// Plans to stop the warm release once its time is up, unless a job is using it.
 pub(crate) fn plan_warm(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let warm = application.warm?;
     let is_due = new_plan.now >= warm.until && !is_busy_with(new_plan.state, application, warm.version);

@@ -1,11 +1,7 @@
-//! Observing a deployment: a first start is corrected, its new databases are kept, and the first page is visited.
+//! Decides how a failed first start is corrected, and which page of a deployment is visited.
 //!
-//! ```text
-//! Deploying ───────────────► Visiting ──► Keeping ──► the job ends
-//!    └─► Correcting ⇄ Retrying ──┘
-//! ```
-//! The procedure continues the deployment's own job, so a caller who follows that job sees the whole result. The leader
-//! reads output and manifests, whose rules change between releases, and records what it has decided in the log.
+//! The leader reads output and manifests, whose rules change between releases, and records what it has decided in the
+//! log. `pacemaker_core::procedures::first_start` has the stages.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +44,7 @@ fn first_start(state: &State, job: JobId) -> Option<&FirstStart> {
     Some(work)
 }
 
-/// The deployments that wait for a [correction](Self::correction) or a [visit](Self::due_visit).
+/// The deployments that wait for a [`correction`] or a [visit](due_visit).
 pub fn due_first_starts(state: &State) -> Vec<JobId> {
     let is_due = |work: &FirstStart| matches!(work.stage, FirstStartStage::Correcting(_) | FirstStartStage::Visiting);
     state.procedures().keys().copied().filter(|job| first_start(state, *job).is_some_and(is_due)).collect()

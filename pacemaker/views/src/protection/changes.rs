@@ -44,7 +44,7 @@ fn summarize(before: &Definition, wanted: &Definition) -> Option<String> {
     }
 }
 
-/// The points that are needed before this state becomes `after`, by their protected applications.
+/// The points that are needed before `state` becomes `after`, by their protected applications.
 pub fn points_before(state: &State, after: &State) -> BTreeMap<ApplicationId, NeededPoint> {
     let mut points = BTreeMap::new();
     for new in after.applications().values().filter(|new| new.changed > state.applied() || new.protection.is_some()) {

@@ -1,4 +1,4 @@
-//! Deploying: a new version, and the job that brings it up.
+//! The source of an application's current version, for deploying it somewhere else.
 
 use common::application::InstanceTypeSpec;
 use common::application::keep::KeptPath;

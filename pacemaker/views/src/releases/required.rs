@@ -1,4 +1,4 @@
-//! The settings that a release generates, requires and uses.
+//! The settings that a release requires, and the settings that it ignores.
 
 use common::credentials::default_variables;
 use common::settings::{Settings, VariableName};

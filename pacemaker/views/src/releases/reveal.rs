@@ -1,4 +1,4 @@
-//! Showing the value of one variable to a user, which the audit log records.
+//! Finds the sealed value of a variable that a user wants to see.
 
 use std::collections::{BTreeMap, BTreeSet};
 

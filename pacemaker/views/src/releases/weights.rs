@@ -1,7 +1,6 @@
-//! Weights: a release gets a share of the visitors before it becomes current.
+//! Finds and describes the release that gets a share of the visitors before it becomes current.
 //!
-//! Such a trial ends when the release is promoted or stopped, when another release becomes current, or when the leader
-//! finds that it is worse than the current release. `verdict` has that rule.
+//! `verdict` decides whether it is worse than the current release.
 
 pub mod verdict;
 

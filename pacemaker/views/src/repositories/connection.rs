@@ -1,11 +1,4 @@
-//! The repository that an application is deployed from after each push.
-//!
-//! ```text
-//! a person, or a pull request's webhook ──► WantFetch ──the leader's task fetches and deploys──► RecordFetch
-//! the branch's webhook ──► WantFetch ──► a look (`watch`), which decides
-//! ```
-//! A request names a branch, and never a commit. So a webhook that arrives twice, late or out of order still leads to
-//! the newest commit. The request stays until a leader has completed it, even if leaders die in between.
+//! The fetches that are due, and a connected repository as the API shows it.
 
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::id::ApplicationId;

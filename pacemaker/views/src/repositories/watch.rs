@@ -1,9 +1,4 @@
-//! Polling a repository, and waiting for the checks of its newest commit.
-//!
-//! ```text
-//! an interval, or a webhook ──► the leader's task looks ──► RecordLook ──► a pending fetch
-//! ```
-//! Only the newest commit is recorded, so a newer commit replaces a commit that is waiting.
+//! Decides what to ask a forge about a repository, and judges the newest commit and its checks.
 
 use common::forge::checks::Checks;
 use common::forge::verdict::{Candidate, Verdict, decide};

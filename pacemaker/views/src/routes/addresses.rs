@@ -19,13 +19,6 @@ pub struct Addresses<'state> {
     certificates: ByName<'state>,
 }
 
-/// The console's URL. Signing in needs HTTPS, so even a certificate of the cluster's own authority counts.
-pub fn console_url(state: &State, configured: RouterPorts) -> Option<String> {
-    let hostname = api_hostname(state)?;
-    let has_certificate = state.certificates().by_name().of(&hostname).is_some();
-    Some(router_ports(state, configured).url(&hostname, has_certificate))
-}
-
 /// Builds URLs of hostnames with the routers' ports. Until these ports are known, it uses the `configured` ports.
 pub fn addresses(state: &State, configured: RouterPorts) -> Addresses<'_> {
     Addresses { ports: router_ports(state, configured), certificates: state.certificates().by_name() }
@@ -47,6 +40,13 @@ impl Addresses<'_> {
             *url = self.url(hostname);
         }
     }
+}
+
+/// The console's URL. Signing in needs HTTPS, so even a certificate of the cluster's own authority counts.
+pub fn console_url(state: &State, configured: RouterPorts) -> Option<String> {
+    let hostname = api_hostname(state)?;
+    let has_certificate = state.certificates().by_name().of(&hostname).is_some();
+    Some(router_ports(state, configured).url(&hostname, has_certificate))
 }
 
 /// The ports that most routers use; on a tie, the oldest node wins. `configured` applies until a router reports.

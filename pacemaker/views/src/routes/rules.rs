@@ -1,4 +1,4 @@
-//! Access, maintenance and error pages, as commands set them. They belong to the application, so a rollback keeps them.
+//! Shows and explains an application's rules for visitors, such as access and maintenance, and its TCP ports.
 
 use common::api::definitions::Stopped;
 use common::api::rules::RulesView;

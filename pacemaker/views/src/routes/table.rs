@@ -1,13 +1,6 @@
-//! The routing table, derived from the state: which hostname leads to which instances.
+//! The routing table for routers: complete, or as the changes since a generation.
 //!
-//! An application's names are `<version>.<type>.<application>.<workspace>.<cluster>` for each version that runs, and
-//! `<type>.<application>.<workspace>.<cluster>` with the manifest's hostnames for the current version. During a
-//! switchover, the latter lead to both versions.
-//!
-//! **Invariant:** a backend is an instance that runs and is not withdrawn. If any instances of its version and type
-//! are healthy, only those are backends. If none is, all stay: a response that shows the problem is better than none.
-//! The one exception: an instance whose node is silent stays while no other of its version and type runs, because a
-//! pacemaker that hears nothing has no reason to remove the last backends.
+//! `pacemaker_core::routes::table` derives the routes of each application, and decides which instances are backends.
 
 pub(crate) mod paths;
 
@@ -24,7 +17,7 @@ use pacemaker_core::records::instances::Instance;
 use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
 use pacemaker_core::routes::table::{self, api_hostnames};
 
-/// The routing table of this state.
+/// The complete routing table.
 pub fn routes(state: &State) -> RoutingTable {
     let routes = state.route_table().values().flatten();
     let pages = state.applications().values().flat_map(|application| application.rules.pages.clone());

@@ -1,4 +1,4 @@
-//! UNDOCUMENTED
+//! Describes the routers and the requests in flight that a change of the routing table waits for.
 
 use common::id::{Generation, InstanceId};
 use common::time::Timestamp;

@@ -1,4 +1,4 @@
-//! Work on services that no job waits for: revoking old passwords and deleting data.
+//! Finds the work on services that no job waits for: revoking old passwords and deleting data.
 
 use std::collections::BTreeSet;
 

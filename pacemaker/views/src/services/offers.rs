@@ -1,4 +1,4 @@
-//! Offers: servers on which an administrator allows applications to have services.
+//! Shows the offers of services, and completes the short names of plugins.
 
 use common::api::offers::OfferView;
 use common::id::PluginName;

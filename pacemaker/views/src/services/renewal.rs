@@ -1,5 +1,4 @@
-//! Giving an application new credentials or addresses of its services with an ordinary release, after a server has
-//! moved or a password has changed.
+//! Finds the applications that need a new release because a server has moved or a password has changed.
 
 use std::collections::BTreeSet;
 

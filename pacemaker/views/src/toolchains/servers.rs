@@ -1,7 +1,4 @@
-//! The toolchains of managed PostgreSQL servers, and of the clients that work on their data.
-//!
-//! A server's release has a toolchain for each major version of which it has data. The server runs the toolchain that
-//! matches its live data, or the node's program if there is none. So its build changes only with a new release.
+//! Chooses the toolchains of managed PostgreSQL servers, and of the clients that work on their data.
 
 use common::application::ServiceSpec;
 use common::application::image::Capability;

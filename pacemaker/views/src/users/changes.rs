@@ -1,4 +1,4 @@
-//! The audit log: the last changes that users and programs have requested.
+//! Reads the audit log: the last changes that users and programs have requested.
 
 use common::api::changes::{ChangeFilter, ChangeView};
 use common::rights::UserRole;

@@ -1,7 +1,4 @@
-//! The SSH keys of users, and the databases to which they may forward a port.
-//!
-//! Each key has a token, which pacemakers derive and give to the key's sessions. The state only has the token's hash,
-//! as for any other token. So a session needs no entry in the log, and loses its rights together with its key.
+//! The workspace of a user's SSH sessions, and the databases to which they may forward a port.
 
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 use common::rights::UserRole;

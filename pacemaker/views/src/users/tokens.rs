@@ -1,4 +1,4 @@
-//! Tokens of users and programs. The state only has the hash of each secret.
+//! Finds and lists the tokens of users and programs.
 
 use common::api::tokens::RESTORE_PREFIX;
 use common::id::TokenId;

@@ -1,4 +1,4 @@
-//! The resources that each application has used in each month. The leader adds the usage once per hour.
+//! Shows the resources that each application has used in a month, and finds the hours that are not recorded yet.
 
 use common::api::usage::ApplicationUsage;
 use common::id::{ApplicationId, WorkspaceId};

@@ -1,9 +1,4 @@
-//! Point-in-time recovery: the archive of a service and a time become a backup.
-//!
-//! ```text
-//! OrderRecovery ─► a heart replays the log and dumps the database ─► RecordRecovery: one more backup, for a week
-//! ```
-//! A recovery never touches the live data, so it runs next to the orders of `backups`.
+//! The point-in-time recoveries that are in progress, and the nodes that can carry them out.
 
 use common::id::NodeId;
 use common::manifest::service::{POSTGRES, server};

@@ -1,11 +1,4 @@
-//! Where backups are kept: by the pacemakers themselves, or in an S3 bucket.
-//!
-//! ```text
-//! RecordBackup ─► the object is recorded ─► no backup has it any more ─► the leader deletes it ─► RecordRemovedObjects
-//! ```
-//! Only recorded objects are ever deleted. So a cluster that was recovered from an older copy of its state does not
-//! touch backups that were made later. The same is true for two clusters, or two addresses of one bucket, that share
-//! the same location.
+//! Finds the recorded objects in buckets that the leader may delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,4 @@
-//! Backups of the cluster itself in a bucket: when one is due, and which are kept.
-//!
-//! Their objects are recorded like those of services, so the leader deletes the objects that are no longer kept.
+//! Backups of the cluster itself in a bucket: when the next is due, and how they are shown.
 
 use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
 use common::api::data_copies::DataCopy;

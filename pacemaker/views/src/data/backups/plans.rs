@@ -1,4 +1,4 @@
-//! The backups that a service has: which are kept, and when the schedule requires the next.
+//! Finds the services whose schedule requires a backup.
 
 use common::api::services::BackupPlan;
 use common::id::{ApplicationId, ServiceName};
@@ -7,6 +7,18 @@ use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly;
 use pacemaker_core::lookups::{data_owners, losses};
 use pacemaker_core::records::backups::{Backup, Backups, POINT_AUTHOR};
+
+/// The services that need a scheduled backup now.
+pub fn due_backups(state: &State, now: Timestamp) -> Vec<(ApplicationId, ServiceName)> {
+    nightly::all_backups(state)
+        .filter(|(application, service, backups)| {
+            is_due(backups, now)
+                && !data_owners::is_moving(state, application, service)
+                && losses::check_not_lost(state, application, service).is_ok()
+        })
+        .map(|(application, service, _)| (application.id, service.clone()))
+        .collect()
+}
 
 /// True if the schedule requires another backup. After a failure, the next attempt follows in an hour.
 fn is_due(backups: &Backups, now: Timestamp) -> bool {
@@ -29,16 +41,4 @@ pub(super) fn last_regular(backups: &Backups) -> Option<&Backup> {
     backups.ordinary_backups().rfind(|backup| {
         backup.set.is_none_or(|set| !set.is_for_cluster) && backup.requested_by.as_deref() != Some(POINT_AUTHOR)
     })
-}
-
-/// The services that need a scheduled backup now.
-pub fn due_backups(state: &State, now: Timestamp) -> Vec<(ApplicationId, ServiceName)> {
-    nightly::all_backups(state)
-        .filter(|(application, service, backups)| {
-            is_due(backups, now)
-                && !data_owners::is_moving(state, application, service)
-                && losses::check_not_lost(state, application, service).is_ok()
-        })
-        .map(|(application, service, _)| (application.id, service.clone()))
-        .collect()
 }

@@ -1,9 +1,4 @@
-//! Data that a restore or an import replaced. It stays next to the live data for a week, as one more backup.
-//!
-//! ```text
-//! RecordBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► RecordCleanup
-//! ```
-//! Nothing is deleted from a server before the state records the deletion.
+//! Finds the data that a restore or an import replaced, once it has expired or must be deleted from its server.
 
 use common::time::Timestamp;
 use pacemaker_core::State;

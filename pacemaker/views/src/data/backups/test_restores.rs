@@ -1,5 +1,4 @@
-//! Test restores: which backups are due for one, and the record of the result. A backup that cannot be restored does
-//! not count as a backup.
+//! Test restores: which backups are due for a test, and how the results are shown.
 //!
 //! The newest backup of each service is tested as soon as it is made. If it is large, that test loads only the schema,
 //! and a full test follows once a week. The end of an archive is tested after a full test of a backup.

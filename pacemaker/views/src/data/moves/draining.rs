@@ -1,4 +1,4 @@
-//! The nodes that files can go to, and the files that a drain moves there.
+//! The files that must leave a node that is being drained, and the commands that move them.
 
 use common::id::{ApplicationId, NodeId};
 use common::protocol::Feature;

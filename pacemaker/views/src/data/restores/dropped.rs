@@ -1,6 +1,4 @@
-//! Databases that are missing on a working server, because they were dropped or the server has lost its files.
-//!
-//! Unlike data that was lost with its node, this stops nothing: the application may create its database again.
+//! Reports databases that are missing on a working server, and lists the databases that the leader checks for that.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,4 @@
-//! The paths of a hostname that lead elsewhere: to static files, to other types, and to other applications.
-//!
-//! A path to another application is stored as a link to that application's route, and resolved when the table is read.
-//! So the stored routes of an application depend on no other application.
+//! Resolves the paths that link to another application's route when the table is read, and explains dead links.
 
 use common::protocol::Feature;
 use common::routing_table::Route;

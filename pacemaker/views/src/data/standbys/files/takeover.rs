@@ -1,9 +1,4 @@
-//! Letting the standby of files take over, and rescuing what only the old machine has.
-//!
-//! ```text
-//! TakeOver ─► routers and peers drop the old instances ─► the copy is put in place ─► the rest is like a move
-//! the old machine is back ─► its files are copied next to the live ones ─► RecordRescue
-//! ```
+//! The conditions that the leader waits for when the standby of files takes over.
 
 use common::id::{ApplicationId, Generation};
 use common::node::Role;

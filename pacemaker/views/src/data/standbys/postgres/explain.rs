@@ -1,4 +1,4 @@
-//! Explains the servers of a database: in `pm why`, `pm service show`, the cluster's status and the audit log.
+//! Explains the servers of a database: in `pm why`, `pm service show` and the cluster's status.
 
 use common::api::standby::StandbyView;
 use pacemaker_core::State;
