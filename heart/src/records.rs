@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use logs::StoredLog;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -22,7 +23,7 @@ pub(crate) fn read<Record: DeserializeOwned>(path: &Path) -> io::Result<Record> 
 }
 
 /// Like [`read`], for a record that has its own reader.
-pub(crate) fn read_with<Record>(path: &Path, reader: fn(&Path) -> io::Result<Record>) -> io::Result<Record> {
+pub(crate) fn read_with<Record>(path: &Path, reader: impl FnOnce(&Path) -> io::Result<Record>) -> io::Result<Record> {
     reader(path).map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
             return error;
@@ -31,6 +32,11 @@ pub(crate) fn read_with<Record>(path: &Path, reader: fn(&Path) -> io::Result<Rec
         report(path, &error);
         io::Error::new(error.kind(), format!("could not read the record in {}: {error}", path.display()))
     })
+}
+
+/// Reads the owner of the log of an instance that exists, like [`read`].
+pub(crate) fn live_log(log_directory: &Path, kept_logs: &Path) -> io::Result<StoredLog> {
+    read_with(log_directory, |path| StoredLog::live(path.to_owned(), kept_logs))
 }
 
 fn report(path: &Path, error: &io::Error) {

@@ -382,7 +382,10 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
 
     let (journal, journal_content) = Journal::open(&directories.journal()).map_err(Error::Journal)?;
     let can_use = |directory: &WorkDirectory, application| planner.can_use(directory, application);
+    let unreadable = journal_content.unreadable.clone();
     let instances = adopt::adopt(&directories, journal_content, &boot_id, &can_use).map_err(Error::Adopt)?;
+    journal.remove_unreadable(&unreadable);
+
     Trees::new(directories.clone()).clean_up().map_err(directory_error(directories.trees()))?;
     let used_ports: Vec<u16> = instances.values().filter_map(|stored| stored.entry.port).collect();
     let local = Local { instances, ports: Ports::new(&config.ports, &used_ports), ..Local::default() };

@@ -32,10 +32,13 @@ impl StoredLog {
         root.join(owner.application.to_string()).join(owner.instance.to_string())
     }
 
-    /// The log in the directory of an instance that exists; none if its owner has not been written or is damaged.
-    pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
-        let owner = read_owner(&directory).ok()?;
-        Some(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory, is_owner_damaged: false })
+    /// The log in the directory of an instance that exists.
+    ///
+    /// # Errors
+    /// `NotFound` if its owner has not been written. Any other error means that the record of the owner is damaged.
+    pub fn live(directory: PathBuf, root: &Path) -> io::Result<Self> {
+        let owner = read_owner(&directory)?;
+        Ok(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory, is_owner_damaged: false })
     }
 
     /// The log in a directory that [`Self::path_for`] named; none if the path does not have that form.

@@ -47,6 +47,14 @@ pub enum Error {
         /// The cause.
         source: io::Error,
     },
+    /// Could not protect the files of an instance whose journal entry is damaged.
+    #[error("could not mark {}, whose journal entry is damaged: free disk space, or move it elsewhere", path.display())]
+    Mark {
+        /// The directory of the instance.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
     /// Could not end a process that belongs to no instance.
     #[error("could not end what is left of a run in {}", path.display())]
     Kill {
@@ -75,7 +83,7 @@ type CanUse<'a> = &'a dyn Fn(&WorkDirectory, ApplicationId) -> bool;
 /// Examines everything on disk, and returns the instances of this node.
 ///
 /// # Errors
-/// If a directory cannot be read, or a process without an instance cannot be ended.
+/// If a directory cannot be read or marked as damaged, or a process without an instance cannot be ended.
 pub(crate) fn adopt(
     directories: &Directories,
     journal: JournalContent,
@@ -83,6 +91,7 @@ pub(crate) fn adopt(
     can_use: CanUse<'_>,
 ) -> Result<BTreeMap<InstanceId, LocalInstance>, Error> {
     remove_strays(directories, &journal)?;
+    mark_damaged(directories, &journal.unreadable)?;
     remove_builds(directories)?;
 
     let mut instances = BTreeMap::new();
@@ -232,8 +241,11 @@ fn handle_unknown_run(run_directory: &Path, id: InstanceId) -> EarlierRun {
 
 /// Removes the instance's files, which may be incomplete.
 fn reset(directory: &WorkDirectory, entry: &mut Entry, boot_id: &str) {
-    for path in directory.files() {
-        try_remove(&path);
+    // A marked directory is set aside when the instance is laid out or removed.
+    if !directory.damage_marker().exists() {
+        for path in directory.files() {
+            try_remove(&path);
+        }
     }
 
     entry.is_laid_out = false;
@@ -273,13 +285,26 @@ fn remove_strays(directories: &Directories, journal: &JournalContent) -> Result<
             continue;
         }
 
-        if id.is_some_and(|id| journal.unreadable.contains(&id) || KeepRecord::is_damaged(&directory)) {
+        let is_marked = directory.damage_marker().exists();
+        if is_marked || id.is_some_and(|id| journal.unreadable.contains(&id) || KeepRecord::is_damaged(&directory)) {
             try_set_aside(directories, &directory);
             continue;
         }
 
         tracing::info!(directory = %path.display(), "removing an instance that is not in the journal");
         try_remove(&path);
+    }
+    Ok(())
+}
+
+/// Marks the directories that could not be set aside, because the journal is about to forget their damaged entries.
+fn mark_damaged(directories: &Directories, unreadable: &[InstanceId]) -> Result<(), Error> {
+    for id in unreadable {
+        let directory = directories.instance(*id);
+        if directory.root().is_dir() {
+            host::write_private(&directory.damage_marker(), b"")
+                .map_err(|source| Error::Mark { path: directory.root().to_owned(), source })?;
+        }
     }
     Ok(())
 }
@@ -520,5 +545,24 @@ mod tests {
         notes.sort();
         assert_eq!(notes, ["1", "2", "4"]);
         assert!(list(&directories.instances()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn files_that_could_not_be_set_aside_survive_later_starts() {
+        let root = tempfile::tempdir().unwrap();
+        let directories = Directories::new(root.path().to_owned());
+        host::write_private(&directories.instance(INSTANCE).code().join("note"), b"1").unwrap();
+        fs::write(directories.damaged(), "a file is in the way").unwrap();
+        let damaged = JournalContent { entries: BTreeMap::new(), unreadable: vec![INSTANCE] };
+        let assigned_again = BTreeMap::from([(INSTANCE, Entry::new(&samples::instance(1), "this boot"))]);
+
+        for content in [damaged, journal(BTreeMap::new()), journal(assigned_again)] {
+            adopt(&directories, content, "this boot", &has_code).unwrap();
+        }
+        fs::remove_file(directories.damaged()).unwrap();
+        adopt(&directories, journal(BTreeMap::new()), "this boot", &has_code).unwrap();
+
+        let moved = WorkDirectory::at(list(&directories.damaged()).unwrap().remove(0));
+        assert!(moved.code().join("note").exists());
     }
 }

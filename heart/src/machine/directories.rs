@@ -326,6 +326,11 @@ impl WorkDirectory {
         self.root.join("retained.json")
     }
 
+    /// An empty file that says that the instance's journal entry was damaged, so its files must be set aside.
+    pub(crate) fn damage_marker(&self) -> PathBuf {
+        self.root.join("damaged")
+    }
+
     /// The record of its kept paths.
     pub(crate) fn keep_record(&self) -> PathBuf {
         self.root.join("keep.json")

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::follow::Assignments;
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::records::live_log;
 
 /// The time between two checks of the limits. In between, each shim keeps its own log within the size limit,
 /// and stops it from growing on a nearly full disk.
@@ -25,7 +26,8 @@ const LIST_OVERLAP: Span = Span::seconds(2);
 /// Records whose log this is, so that searches find it. A failure does not keep the instance from running.
 pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
     let directory = directories.instance(assigned.id).log();
-    if StoredLog::live(directory.clone(), &directories.logs()).is_some() {
+    // A damaged record is logged, and written again from the assignment.
+    if live_log(&directory, &directories.logs()).is_ok() {
         return;
     }
 
@@ -50,7 +52,7 @@ fn list_live_logs(directories: &Directories) -> io::Result<Vec<StoredLog>> {
     Ok(instances
         .into_iter()
         .map(WorkDirectory::at)
-        .filter_map(|instance| StoredLog::live(instance.log(), &kept_logs))
+        .filter_map(|instance| live_log(&instance.log(), &kept_logs).ok())
         .collect())
 }
 

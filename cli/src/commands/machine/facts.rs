@@ -1,6 +1,7 @@
 //! The facts about a machine that `pm up` needs: whether it is a node, its ports, its program and its firewall.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use agent::{NodePlan, NodeSettings};
 use client::commands::machine::firewall::Firewall;
@@ -51,9 +52,8 @@ fn stored_node() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
     settings.roles.get_or_insert_with(|| identity.roles.iter().copied().collect());
     let plan = NodePlan::new(settings, &[]).map_err(explain)?;
 
-    let restoring = std::fs::read_to_string(data_directory()?.join(RESTORE_MARKER_FILE));
     let node = NodeFacts {
-        restoring: restoring.ok().and_then(|backup_time| backup_time.parse().ok()).map(Timestamp),
+        restoring: read_restore_marker(&data_directory()?.join(RESTORE_MARKER_FILE))?,
         id: identity.node,
         cluster: identity.cluster,
         authority: identity.authority,
@@ -65,6 +65,22 @@ fn stored_node() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
         instance_ports: plan.instance_ports.0.clone().into_inner(),
     };
     Ok(Some((node, plan)))
+}
+
+/// The time of the backup that is being restored; none if no restore is under way.
+fn read_restore_marker(file: &Path) -> CommandResult<Option<Timestamp>> {
+    let action = format!("read {}", file.display());
+    let bytes = match fs::read(file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(CommandError::file(action, &error)),
+    };
+
+    let backup_time = serde_json::from_slice(&bytes).map_err(|error| {
+        CommandError::damaged(action, &error)
+            .next("delete the file; if `pm up --restore` had not finished, run it again on empty machines")
+    })?;
+    Ok(Some(Timestamp(backup_time)))
 }
 
 /// The settings in `paasmaker.yml`.
@@ -85,5 +101,22 @@ fn check_kernel() -> CommandResult {
                 .next("use a newer system, or accept this with `isolation: none` in /etc/paasmaker/paasmaker.yml"))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_restore_marker_does_not_count_as_absent() {
+        let root = tempfile::tempdir().unwrap();
+        let [missing, intact, damaged] = ["missing", "intact", "damaged"].map(|name| root.path().join(name));
+        fs::write(&intact, "17").unwrap();
+        fs::write(&damaged, "").unwrap();
+
+        assert_eq!(read_restore_marker(&missing).unwrap(), None);
+        assert_eq!(read_restore_marker(&intact).unwrap(), Some(Timestamp(17)));
+        assert!(read_restore_marker(&damaged).is_err());
     }
 }

@@ -12,6 +12,7 @@ use super::Executor;
 use crate::crash_point::CrashPoint;
 use crate::failure::{failure, failure_of};
 use crate::instances::keep::record::KeepRecord;
+use crate::instances::keep::retained::set_aside_if_marked;
 use crate::instances::local::Event;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::fetch::Lease;
@@ -80,6 +81,7 @@ struct LayoutTask {
 
 impl LayoutTask {
     fn run(&self) -> Result<(), Failure> {
+        set_aside_if_marked(&self.executor.directories, &self.directory).map_err(disk)?;
         std::fs::create_dir_all(self.directory.root()).map_err(disk)?;
         // Without the record, the kept files cannot be saved, so they must not be deleted.
         KeepRecord::read(&self.directory).map_err(disk)?;

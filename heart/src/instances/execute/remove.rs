@@ -10,6 +10,7 @@ use crate::crash_point::CrashPoint;
 use crate::instances::keep::retained;
 use crate::instances::local::Event;
 use crate::process::ending::log_failed_start;
+use crate::records::live_log;
 
 impl Executor {
     /// True while the files of an instance are being deleted.
@@ -67,7 +68,12 @@ impl Shared {
         let directories = self.directories.clone();
         let crash = self.crash;
         host::blocking(move || {
-            let log = logs::StoredLog::live(directory.log(), &directories.logs());
+            if directory.damage_marker().exists() {
+                return retained::set_aside_damaged(&directories, &directory);
+            }
+
+            // Damage is logged, and the files are retained without their type.
+            let log = live_log(&directory.log(), &directories.logs()).ok();
             let instance_type = log.and_then(|log| log.owner.instance_type);
             if let Err(error) = kept_logs.keep(application, instance, &directory.log()) {
                 // A full disk must not prevent the deletion of the directory.

@@ -47,19 +47,25 @@ impl FileWriter {
         current: &[InstanceId],
     ) -> io::Result<Vec<Self>> {
         let paths = [logs::list(&directories.instances())?, logs::list(&directories.retained())?];
-        let writers = paths.concat().into_iter().map(WorkDirectory::at).filter_map(|directory| {
-            let (owner, instance_type, is_current) = match StoredLog::live(directory.log(), &directories.logs()) {
-                Some(StoredLog { owner, .. }) => {
-                    (owner.application, owner.instance_type, current.contains(&owner.instance))
-                }
-                None => {
-                    let record = RetainedInstance::read(&directory).ok()?;
-                    (record.application, record.instance_type, false)
-                }
+
+        let mut writers = Vec::new();
+        for directory in paths.concat().into_iter().map(WorkDirectory::at) {
+            let is_current = current.iter().any(|id| directories.instance(*id).root() == directory.root());
+            let (owner, instance_type, is_current) = match records::live_log(&directory.log(), &directories.logs()) {
+                Ok(StoredLog { owner, .. }) => (owner.application, owner.instance_type, is_current),
+                // Without this instance, older files or none would be carried over in place of its files.
+                Err(error) if is_current && error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(_) => match RetainedInstance::read(&directory) {
+                    Ok(record) => (record.application, record.instance_type, false),
+                    // Damage is only logged, because the files may belong to another application.
+                    Err(_) => continue,
+                },
             };
-            (owner == application).then_some(Self { directory, instance_type, is_current })
-        });
-        Ok(writers.collect())
+            if owner == application {
+                writers.push(Self { directory, instance_type, is_current });
+            }
+        }
+        Ok(writers)
     }
 
     /// The ID of the instance that wrote the files; none for release commands.
@@ -320,5 +326,19 @@ mod tests {
         for name in ["a.db-wal", "link/file", "pg/1"] {
             assert!(aside.join(name).exists() && !used.join(name).exists(), "{name}");
         }
+    }
+
+    #[test]
+    fn damaged_log_owner_prevents_a_recovery_only_if_its_instance_is_current() {
+        let heart = tempfile::tempdir().unwrap();
+        let directories = Directories::new(heart.path().to_owned());
+        let log = directories.instance(InstanceId(1)).log();
+        host::write_private(&log.join("owner.json"), b"{").unwrap();
+
+        let list = |current| FileWriter::list(&directories, ApplicationId(1), &[InstanceId(current)]);
+
+        assert!(list(2).unwrap().is_empty());
+        assert!(records::was_reported(&log));
+        assert!(list(1).is_err());
     }
 }

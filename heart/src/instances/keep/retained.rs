@@ -95,6 +95,14 @@ pub(crate) fn set_aside_damaged(directories: &Directories, directory: &WorkDirec
     Ok(())
 }
 
+/// Sets aside a directory that the heart marked as damaged when it started, but could not move. Blocks.
+pub(crate) fn set_aside_if_marked(directories: &Directories, directory: &WorkDirectory) -> io::Result<()> {
+    if directory.damage_marker().exists() {
+        set_aside_damaged(directories, directory)?;
+    }
+    Ok(())
+}
+
 /// The owner of retained files.
 struct FileOwner {
     application: ApplicationId,
@@ -294,5 +302,20 @@ mod tests {
         assert!(damaged.written().exists());
         assert!(records::was_reported(&damaged.retention_record()));
         assert!(!incomplete.root().exists());
+    }
+
+    #[test]
+    fn only_a_marked_directory_is_set_aside() {
+        let heart = tempfile::tempdir().unwrap();
+        let directories = Directories::new(heart.path().to_owned());
+        let [marked, intact] = [1, 2].map(|id| directories.instance(InstanceId(id)));
+        host::write_private(&marked.damage_marker(), b"").unwrap();
+        fs::create_dir_all(intact.root()).unwrap();
+
+        set_aside_if_marked(&directories, &marked).unwrap();
+        set_aside_if_marked(&directories, &intact).unwrap();
+
+        assert!(intact.root().exists());
+        assert_eq!(logs::list(&directories.damaged()).unwrap().len(), 1);
     }
 }

@@ -74,12 +74,8 @@ impl Journal {
     pub(crate) fn open(path: &Path) -> Result<(Self, JournalContent), Error> {
         let (database, content) = load(path)?;
         let (changes, receiver) = sync_channel(QUEUE_LENGTH);
-        let writer = Writer {
-            path: path.to_owned(),
-            database: Some(database),
-            pending: content.unreadable.iter().map(|id| (*id, None)).collect(),
-            callers: Vec::new(),
-        };
+        let writer =
+            Writer { path: path.to_owned(), database: Some(database), pending: BTreeMap::new(), callers: Vec::new() };
 
         let thread = std::thread::Builder::new()
             .name("heart-journal".to_owned())
@@ -103,12 +99,23 @@ impl Journal {
             Some(entry) => self.latest.insert(instance, entry.clone()),
             None => self.latest.remove(&instance),
         };
-        let change = Change { instance, entry: entry.cloned(), written };
+        self.send(Change { instance, entry: entry.cloned(), written });
+        receiver
+    }
+
+    /// Removes invalid entries. The files of their instances must have been set aside or marked.
+    pub(crate) fn remove_unreadable(&self, instances: &[InstanceId]) {
+        for &instance in instances {
+            let (written, _) = oneshot::channel();
+            self.send(Change { instance, entry: None, written });
+        }
+    }
+
+    fn send(&self, change: Change) {
         if let Some(changes) = &self.changes {
             // This fails only if the thread has panicked. The receiver then returns an error.
             drop(changes.send(change));
         }
-        receiver
     }
 
     /// The instances that have an entry.

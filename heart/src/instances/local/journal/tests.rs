@@ -52,9 +52,12 @@ fn invalid_entry_is_dropped_and_the_others_are_kept() {
     transaction.commit().unwrap();
     drop(database);
 
+    // A heart that ends before it has set the files aside leaves the entry for the next heart.
+    drop(Journal::open(&path).unwrap());
     let (journal, JournalContent { entries, unreadable }) = Journal::open(&path).unwrap();
     assert_eq!(unreadable, [InstanceId(2)]);
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));
+    journal.remove_unreadable(&unreadable);
     drop(journal);
 
     let stored = read_all(&open(&path).unwrap()).unwrap();
