@@ -1,7 +1,4 @@
-//! Previews follow their original, and may start with a scrubbed copy of its data.
-//!
-//! The copy is made for a release with the original's code, in which the scrubbing command runs. The branch is deployed
-//! over that release, so its release commands migrate realistic data.
+//! Derives the definitions of previews from their originals, and checks the commands that scrub their data.
 
 use common::id::{ApplicationId, WorkspaceStub};
 use common::manifest::service::PARAMETERS;
