@@ -50,7 +50,7 @@ use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::nodes::one_off::OneOffs;
-use crate::services::Transfer;
+use crate::services::{ServiceError, Transfer};
 use crate::storage::blobs::{JobLogs, Packages};
 
 pub(crate) use self::archives::Archiver;
@@ -156,21 +156,23 @@ impl Duty for BackupRunner {
                 self.abandon_move(due).await;
                 return AttemptOutcome::Done;
             }
-            outcome = contain(self.execute(Attempt { due, tried: &mut pending.tried })) => outcome.flatten(),
+            outcome = contain(self.execute(Attempt { due, tried: &mut pending.tried })) => {
+                outcome.map_err(ServiceError::from).flatten()
+            }
         };
 
-        let failure = outcome.as_ref().err().map(io::Error::kind);
-        let is_unreachable = matches!(failure, Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut));
+        let failure = outcome.as_ref().err();
+        let is_unreachable = matches!(failure, Some(ServiceError::Unreachable(_) | ServiceError::NotReady(_)));
         if !due.order.replaces_data() {
             // Waiting for a machine that died during a backup would block the restore on another machine.
             pending.is_half_done = false;
         } else if !is_unreachable {
-            pending.is_half_done = failure == Some(io::ErrorKind::Interrupted);
+            pending.is_half_done = matches!(failure, Some(ServiceError::Interrupted(_)));
         }
 
         // An application that has moved was already started often enough.
         let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
-        let is_final = has_arrived || failure == Some(io::ErrorKind::StorageFull);
+        let is_final = has_arrived || matches!(failure, Some(ServiceError::NoSpace(_)));
         let may_repeat = pending.attempt_count < TRIES && !is_final;
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
@@ -191,7 +193,7 @@ impl Duty for BackupRunner {
 }
 
 impl BackupRunner {
-    async fn record(&self, due: &DueOrder, outcome: io::Result<Option<StoredObject>>) {
+    async fn record(&self, due: &DueOrder, outcome: Result<Option<StoredObject>, ServiceError>) {
         let has_failed = outcome.is_err();
         if has_failed {
             self.clean_up(due).await;
@@ -245,19 +247,21 @@ impl BackupRunner {
     }
 
     /// Tries an order once, and returns what was stored.
-    async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
+    async fn execute(&self, attempt: Attempt<'_>) -> Result<Option<StoredObject>, ServiceError> {
         let due = attempt.due;
         self.empty_broken_server(due).await?;
         self.wait_until_ready(due).await?;
 
         let BackupPermits { backups, restores, .. } = &*self.permits;
         match &due.order.kind {
-            OrderKind::BackUp(_) => with_permit(backups, self.create_backup(attempt)).await.map(Some),
-            OrderKind::Adopt(object) => with_permit(restores, self.adopt(&object.place)).await.map(Some),
+            OrderKind::BackUp(_) => Ok(Some(with_permit(backups, self.create_backup(attempt)).await?)),
+            OrderKind::Adopt(object) => Ok(Some(with_permit(restores, self.adopt(&object.place)).await?)),
             OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
                 with_permit(restores, self.restore(attempt)).await
             }
-            OrderKind::Move { moves, .. } => with_permit(restores, Box::pin(self.move_files(attempt, *moves))).await,
+            OrderKind::Move { moves, .. } => {
+                Ok(with_permit(restores, Box::pin(self.move_files(attempt, *moves))).await?)
+            }
         }
     }
 

@@ -8,6 +8,7 @@ mod account;
 mod beside;
 mod bucket;
 mod cleanup;
+mod error;
 mod filesystem;
 mod mongodb;
 mod mysql;
@@ -49,6 +50,7 @@ use crate::context::ClusterContext;
 use crate::services::servers::ManagedService;
 
 pub(crate) use self::beside::{SideDatabase, Swap};
+pub(crate) use self::error::ServiceError;
 pub(crate) use self::mongodb::SHELL as MONGODB_SHELL;
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
@@ -195,11 +197,11 @@ trait Provider: Sync {
     }
 
     /// Makes other data live, and keeps the previous data. Returns the size of the previous data, if there was any.
-    /// Repeating the call with the same numbers continues an interrupted swap. After an error of the kind
-    /// `Interrupted`, the call must be repeated.
-    async fn swap(&self, _: ServiceRequest, _: Swap) -> io::Result<Option<u64>> {
+    /// Repeating the call with the same numbers continues an interrupted swap. After [`ServiceError::Interrupted`],
+    /// the call must be repeated.
+    async fn swap(&self, _: ServiceRequest, _: Swap) -> Result<Option<u64>, ServiceError> {
         let reason = "its own client must restore it";
-        Err(io::Error::new(io::ErrorKind::Unsupported, reason))
+        Err(io::Error::new(io::ErrorKind::Unsupported, reason).into())
     }
 
     /// Deletes data next to the live data, if there is any.
@@ -329,7 +331,7 @@ fn request_for(
         // This server need not be running: its files are copied without its help.
         Source::Own(kind) if runs_in_image(kind.shared) => managed.running(kind).ok(),
         Source::Own(kind) => {
-            let unreachable = |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
+            let unreachable = |_| ServiceError::Unreachable("its server is not running".to_owned());
             Some(managed.running(kind).map_err(unreachable)?)
         }
         Source::Offered(offer) => Some(offer),

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use super::restores::RestoreResource;
 use super::{Attempt, BackupRunner};
-use crate::services::Transfer;
+use crate::services::{ServiceError, Transfer};
 
 /// The time between two looks at the server.
 const CHECK_INTERVAL: host::Interval = host::Interval::new("broken_server", Duration::from_secs(1));
@@ -59,16 +59,16 @@ impl BackupRunner {
     }
 
     /// Watches a server. Returns its last error after `FAILURES_MAX` failures, or none as soon as it works.
-    async fn lasting_failure(&self, due: &DueOrder, server: ApplicationId) -> Option<io::Error> {
+    async fn lasting_failure(&self, due: &DueOrder, server: ApplicationId) -> Option<ServiceError> {
         let mut failures = 0;
         loop {
             let failure = match Transfer::new(due.application, &due.service, &self.context) {
                 Ok(transfer) => {
-                    let error = transfer.has_database().await.and(transfer.admit().await).err()?;
-                    let is_server_fault = error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await;
+                    let error = ServiceError::from(transfer.has_database().await.and(transfer.admit().await).err()?);
+                    let is_server_fault = !matches!(error, ServiceError::NotReady(_)) && is_reachable(&transfer).await;
                     is_server_fault.then_some(error)
                 }
-                Err(error) => self.context.read(|state| restores::has_crashed(state, server)).then_some(error),
+                Err(error) => self.context.read(|state| restores::has_crashed(state, server)).then(|| error.into()),
             };
 
             failures += u32::from(failure.is_some());

@@ -21,8 +21,8 @@ use pacemaker_views::instances::one_off::ClientPurpose;
 use super::gzip::peek_dump;
 use super::{Attempt, BackupRunner};
 use crate::nodes::one_off::OneOffError;
-use crate::nodes::task::{ClientRequest, NODE_LOST_REASON, RunningTask, TaskEvent, append_tail};
-use crate::services::{Content, Transfer};
+use crate::nodes::task::{ClientRequest, RunningTask, TaskEvent, TaskFailure, append_tail};
+use crate::services::{Content, ServiceError, Transfer};
 
 impl BackupRunner {
     /// Starts a task of the client.
@@ -135,7 +135,7 @@ impl BackupRunner {
 /// The error of a task that no node has accepted.
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
 pub(super) fn not_started(error: OneOffError) -> io::Error {
-    io::Error::new(io::ErrorKind::NotConnected, error.to_string())
+    ServiceError::Unreachable(error.to_string()).into()
 }
 
 /// The error of a task's input. The task itself only notices that its input ends early.
@@ -200,7 +200,9 @@ pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
         (None, true) => "its client failed without a message".to_owned(),
     };
 
-    // If the client was lost, its work may be finished, or only half done.
-    let kind = if reason == NODE_LOST_REASON { io::ErrorKind::Interrupted } else { io::ErrorKind::Other };
-    Err(io::Error::new(kind, reason))
+    match TaskFailure::from_reason(&reason) {
+        // If the client was lost, its work may be finished, or only half done.
+        TaskFailure::NodeLost => Err(ServiceError::Interrupted(reason).into()),
+        TaskFailure::Reported => Err(io::Error::other(reason)),
+    }
 }

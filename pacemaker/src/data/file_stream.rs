@@ -11,9 +11,9 @@ use pacemaker_views::instances::one_off::ClientPurpose;
 use tokio::sync::oneshot;
 
 use super::BackupRunner;
-use super::client::{InputFailure, last_line, output, result};
+use super::client::{InputFailure, last_line, not_started, output, result};
 use crate::nodes::task::{ClientRequest, RunningTask, TaskEvent, append_tail};
-use crate::services::Content;
+use crate::services::{Content, ServiceError};
 
 /// The ends of a stream.
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +35,12 @@ pub(super) struct StreamReports {
 /// The failure of a stream, and the node that it is due to.
 pub(super) struct StreamFailure {
     pub(super) node: NodeId,
-    pub(super) error: io::Error,
+    pub(super) error: ServiceError,
 }
 
 impl From<StreamFailure> for io::Error {
     fn from(StreamFailure { node, error }: StreamFailure) -> Self {
-        Self::new(error.kind(), format!("node {node}: {error}"))
+        error.with_prefix(&format!("node {node}")).into()
     }
 }
 
@@ -56,7 +56,7 @@ impl BackupRunner {
         [send, receive]: [&[&str]; 2],
         mut before_last_pass: Option<impl Future<Output = io::Result<()>>>,
     ) -> Result<StreamReports, StreamFailure> {
-        let failure_on = |node| move |error| StreamFailure { node, error };
+        let failure_on = |node| move |error: io::Error| StreamFailure { node, error: error.into() };
 
         // The receiver starts first. Its input, the sender's output, is connected later.
         let (connect, files) = oneshot::channel::<Content>();
@@ -136,9 +136,6 @@ impl BackupRunner {
         let args = args.into_iter().map(str::to_owned).collect();
 
         let mut tried = Vec::new();
-        self.one_offs
-            .run_client(request, &mut tried, args, input)
-            .await
-            .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
+        self.one_offs.run_client(request, &mut tried, args, input).await.map_err(not_started)
     }
 }

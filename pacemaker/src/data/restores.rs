@@ -24,7 +24,7 @@ use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use super::gzip::compress;
 use super::{Attempt, BackupRunner, StoredObject};
-use crate::services::{ImportTarget, SideDatabase, Swap, Transfer};
+use crate::services::{ImportTarget, ServiceError, SideDatabase, Swap, Transfer};
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub(super) enum RestoreResource {
 
 impl BackupRunner {
     /// Makes a backup or an import live. Returns where the replaced data is kept, if there was any.
-    pub(super) async fn restore(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
+    pub(super) async fn restore(&self, attempt: Attempt<'_>) -> Result<Option<StoredObject>, ServiceError> {
         let due = attempt.due;
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.supports(Feature::ReplacedData);
@@ -56,7 +56,7 @@ impl BackupRunner {
                 return Ok(Some(replaced_object(size, due.order.order, false)));
             }
             if transfer.is_directory() {
-                return self.restore_directory(attempt, backup).await;
+                return Ok(self.restore_directory(attempt, backup).await?);
             }
         }
 
@@ -200,7 +200,7 @@ impl BackupRunner {
         Attempt { due, tried }: &Attempt<'_>,
         backup: &Backup,
         resource: RestoreResource,
-    ) -> io::Result<()> {
+    ) -> Result<(), ServiceError> {
         if !tried.is_empty() {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl BackupRunner {
             ByteSize(needed),
             ByteSize(free)
         );
-        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
+        Err(ServiceError::NoSpace(reason))
     }
 
     /// The load and the name of the machine that has a service's data. Nothing is known about the machines of servers

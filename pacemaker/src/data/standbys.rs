@@ -22,6 +22,7 @@ use super::BackupRunner;
 use super::file_stream::{FileStream, StreamFailure};
 use super::waiting::with_permit;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::services::ServiceError;
 
 /// The time from the start of a round to the start of the next. Two rounds may fail before the copy is a minute old.
 const ROUND_INTERVAL: Duration = Duration::from_secs(15);
@@ -128,7 +129,7 @@ impl FileStandbys {
             biased;
             () = replica.wait_for(|state| state.is_silent(copy.node).then_some(())) => Err(StreamFailure {
                 node: copy.node,
-                error: io::Error::new(io::ErrorKind::NotConnected, "it does not respond"),
+                error: ServiceError::Unreachable("it does not respond".to_owned()),
             }),
             outcome = copying => outcome,
         };
@@ -143,8 +144,8 @@ impl FileStandbys {
                     rounds.failure_count += 1;
                 }
                 // A client that fails does not report its freeze, which may have lasted for the whole round.
-                let frozen = match failure.error.kind() {
-                    io::ErrorKind::NotConnected | io::ErrorKind::Interrupted => Duration::ZERO,
+                let frozen = match failure.error {
+                    ServiceError::Unreachable(_) | ServiceError::Interrupted(_) => Duration::ZERO,
                     _ => started.elapsed().min(FREEZE_LIMIT),
                 };
                 (FileStandbyStep::Failed(io::Error::from(failure).to_string()), frozen)

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::BackupRunner;
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::ServiceError;
 use crate::storage::blobs::JobLogs;
 
 /// The time after which running work no longer keeps other work waiting, because it may be stuck.
@@ -57,7 +58,7 @@ pub(super) async fn with_permit<T>(permits: &Semaphore, work: impl Future<Output
 
 impl BackupRunner {
     /// Resolves when an order can begin.
-    pub(super) async fn wait_until_ready(&self, due: &DueOrder) -> io::Result<()> {
+    pub(super) async fn wait_until_ready(&self, due: &DueOrder) -> Result<(), ServiceError> {
         let replica = &self.context.replica;
         let is_restore = due.order.loads_backup();
         replica.wait_for(|state| (is_restore || !backups::waits_for_set(state, due)).then_some(())).await;
@@ -69,7 +70,7 @@ impl BackupRunner {
         }
 
         match replica.read(|state| obstacles::blocker_of(state, due)) {
-            Some(reason) => Err(io::Error::new(io::ErrorKind::TimedOut, reason)),
+            Some(reason) => Err(ServiceError::NotReady(reason)),
             None => Ok(()),
         }
     }

@@ -310,7 +310,23 @@ pub(crate) fn append_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Why a task ended if its node was lost.
-pub(crate) const NODE_LOST_REASON: &str = "the node that ran it stopped answering";
+const NODE_LOST_REASON: &str = "the node that ran it stopped answering";
+
+/// Why a task has failed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TaskFailure {
+    /// Its node was lost, so its result is unknown.
+    NodeLost,
+    /// Its node has reported the failure.
+    Reported,
+}
+
+impl TaskFailure {
+    /// Reads the reason of a failure. `RunEnd` is a wire format, which only has the reason as text.
+    pub(crate) fn from_reason(reason: &str) -> Self {
+        if reason == NODE_LOST_REASON { Self::NodeLost } else { Self::Reported }
+    }
+}
 
 fn lost() -> TaskEvent {
     TaskEvent::End(RunEnd::failed(NODE_LOST_REASON))

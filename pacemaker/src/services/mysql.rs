@@ -18,7 +18,7 @@ use mysql_async::{Conn, OptsBuilder};
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
 use super::transfer::Content;
-use super::{CheckResult, CreateResult, Provider, ServiceRequest, abbreviate, await_greeting};
+use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, abbreviate, await_greeting};
 
 /// A query for the connections to a database, and the server's limit.
 const CONNECTIONS_QUERY: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
@@ -153,7 +153,7 @@ impl Provider for Mysql {
         beside::prepare(&request, number).await
     }
 
-    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
         beside::swap(&request, swap).await
     }
 
@@ -200,7 +200,7 @@ async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
         // The server's Unix socket may be on another machine.
         .prefer_socket(false);
 
-    let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(error));
+    let unreachable = |error| ServiceError::Unreachable(io_error(error).to_string()).into();
     await_greeting(offer, Conn::new(options)).await?.map_err(unreachable)
 }
 

@@ -16,7 +16,7 @@ use tokio_postgres::{Client, Config, NoTls};
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
-use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
+use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, await_greeting};
 
 /// The database that every server has, for creating others.
 const MAINTENANCE_DB: &str = "postgres";
@@ -103,7 +103,7 @@ impl Provider for Postgres {
         beside::prepare(&request, number, head).await
     }
 
-    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
         beside::swap(&request, swap).await
     }
 
@@ -149,8 +149,8 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
     let unreachable = |error: tokio_postgres::Error| {
         // A server that is recovering or full only needs time.
         let is_busy = matches!(error.code(), Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS));
-        let kind = if is_busy { io::ErrorKind::TimedOut } else { io::ErrorKind::NotConnected };
-        io::Error::new(kind, io_error(&error))
+        let reason = io_error(&error).to_string();
+        if is_busy { ServiceError::NotReady(reason) } else { ServiceError::Unreachable(reason) }
     };
     let (client, connection) = connected.map_err(unreachable)?;
 

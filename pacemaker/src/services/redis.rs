@@ -16,7 +16,7 @@ use self::wire::RespClient;
 use super::account::{Account, object};
 use super::beside::{SideDatabase, Swap};
 use super::transfer::{Content, ImportTarget, spawn_reader, spawn_writer};
-use super::{CheckResult, CreateResult, Provider, ServiceRequest};
+use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest};
 
 pub(super) struct Redis;
 
@@ -87,7 +87,7 @@ impl Provider for Redis {
         }))
     }
 
-    async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+    async fn swap(&self, request: ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
         let prefix = prefix(&request)?;
         run_blocking(request, move |client, account| beside::swap(client, account, &prefix, swap)).await?;
         // The size is known after the export.

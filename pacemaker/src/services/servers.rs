@@ -17,8 +17,8 @@ use pacemaker_core::records::services::Offer;
 use pacemaker_raft::Replica;
 use pacemaker_views::toolchains::servers::tool_for_server;
 
-use super::mongodb;
 use super::term_proposer::TermProposer;
+use super::{ServiceError, mongodb};
 use crate::auth::sealing::{OFFER_SEAL_NAME, Sealer};
 
 /// The name under which the password is sealed.
@@ -76,7 +76,7 @@ impl ManagedService<'_> {
                 reason
             }
         };
-        Err(io::Error::new(io::ErrorKind::NotConnected, reason))
+        Err(ServiceError::Unreachable(reason).into())
     }
 
     /// Lets the cluster delete the server; returns an error until it is gone.

@@ -18,7 +18,7 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
-use super::{Provider, ServiceRequest, WalReader, provider, request_for, with_timeout};
+use super::{Provider, ServiceError, ServiceRequest, WalReader, provider, request_for, with_timeout};
 use crate::context::ClusterContext;
 
 /// The buffer between a thread and the reader of its output.
@@ -152,7 +152,7 @@ impl Transfer {
     }
 
     /// Makes other data live, and keeps the previous data. Returns the size of the previous data, if there was any.
-    pub(crate) async fn swap(&self, swap: Swap) -> io::Result<Option<u64>> {
+    pub(crate) async fn swap(&self, swap: Swap) -> Result<Option<u64>, ServiceError> {
         self.provider.swap(self.request.clone(), swap).await
     }
 

@@ -20,7 +20,7 @@ use pacemaker_views::data::backups::nightly::NO_SPACE;
 
 use crate::data::BackupRunner;
 use crate::data::gzip::compress;
-use crate::services::{Content, LogState, Transfer, WalReader};
+use crate::services::{Content, LogState, ServiceError, Transfer, WalReader};
 
 /// The most log in one file, which must fit into a package together with the files that it merges.
 const FILE_LOG_BYTES: u64 = 256 << 20;
@@ -124,20 +124,20 @@ impl BackupRunner {
     }
 
     /// Refuses more files if the archives have a quarter of the space that they could have on this pacemaker.
-    pub(super) async fn check_archive_space(&self) -> io::Result<()> {
+    pub(super) async fn check_archive_space(&self) -> Result<(), ServiceError> {
         let bytes_on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| archived_bytes(state));
         let Some(used) = self.context.read(bytes_on_pacemakers) else {
             return Ok(());
         };
 
         let store = self.packages.store.clone();
-        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await?;
+        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await.map_err(io::Error::from)?;
         if free.is_none_or(|free| used <= free / 3) {
             return Ok(());
         }
 
         let reason = format!("archives fill a quarter of a pacemaker's free disk: {NO_SPACE}");
-        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
+        Err(ServiceError::NoSpace(reason))
     }
 
     pub(crate) fn archive(&self, (application, service): &ServiceKey) -> Archive {

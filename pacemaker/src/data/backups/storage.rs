@@ -22,7 +22,7 @@ use crate::context::ClusterContext;
 use crate::data::bucket::{BucketStore, TOTAL_TIMEOUT};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
-use crate::services::Content;
+use crate::services::{Content, ServiceError};
 use crate::storage::blobs::{Packages, ReceiveError};
 
 /// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
@@ -174,7 +174,7 @@ impl BackupRunner {
                 };
                 let reason =
                     format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(max_bytes));
-                io::Error::new(io::ErrorKind::StorageFull, reason)
+                ServiceError::NoSpace(reason).into()
             }
             error => io::Error::other(host::error_chain(&error)),
         })?;

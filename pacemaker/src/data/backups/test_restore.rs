@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::data::restores::RestoreResource;
 use crate::data::{Attempt, BackupRunner};
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::services::{SideDatabase, Transfer};
+use crate::services::{ServiceError, SideDatabase, Transfer};
 
 /// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted test
 /// has left. No order has this number.
@@ -119,7 +119,7 @@ impl BackupRunner {
             }
             // The tests of backups report a full disk. As a verdict on the archive, it would make restores prefer older
             // data to the archive.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull && due.backup.place == BackupLocation::Archive => {
+            Err(ServiceError::NoSpace(_)) if due.backup.place == BackupLocation::Archive => {
                 return None;
             }
             Err(error) => (None, Some(error.to_string())),
@@ -147,7 +147,7 @@ impl BackupRunner {
     }
 
     /// Loads the backup, and returns what the client has counted.
-    async fn load_and_count(&self, test: &DueTest, transfer: &Transfer) -> io::Result<Option<String>> {
+    async fn load_and_count(&self, test: &DueTest, transfer: &Transfer) -> Result<Option<String>, ServiceError> {
         let due = DueOrder {
             application: test.application,
             service: test.service.clone(),
@@ -155,7 +155,8 @@ impl BackupRunner {
         };
         let attempt = Attempt { due: &due, tried: &mut Vec::new() };
         if !transfer.has_client() {
-            return self.load(attempt, transfer, &test.backup).await.map(|()| None);
+            self.load(attempt, transfer, &test.backup).await?;
+            return Ok(None);
         }
 
         let mut args = vec!["test"];
@@ -182,7 +183,10 @@ impl BackupRunner {
     }
 }
 
-fn is_unreachable(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionRefused, Interrupted, NotConnected, TimedOut};
-    matches!(error.kind(), ConnectionRefused | Interrupted | NotConnected | TimedOut)
+fn is_unreachable(error: &ServiceError) -> bool {
+    match error {
+        ServiceError::Unreachable(_) | ServiceError::NotReady(_) | ServiceError::Interrupted(_) => true,
+        ServiceError::NoSpace(_) | ServiceError::RedisReply(_) => false,
+        ServiceError::Other(error) => error.kind() == io::ErrorKind::ConnectionRefused,
+    }
 }

@@ -14,9 +14,9 @@ use mysql_async::prelude::Queryable as _;
 
 use super::definitions::{self, Definition, DefinitionsTable, quoted};
 use super::{connect, creation, grant, io_error, revoke, size};
-use crate::services::ServiceRequest;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
+use crate::services::{ServiceError, ServiceRequest};
 
 /// The table with the definitions that belong to the other tables in its database.
 const REPLACED_DEFINITIONS_TABLE: &str = "paasmaker_definitions";
@@ -64,8 +64,9 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
 /// Exchanges tables. Returns the size of the replaced ones, if there were any.
 ///
 /// # Errors
-/// Nothing has changed, unless the kind is `Interrupted`: then the application is kept out until the swap is repeated.
-pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+/// Nothing has changed, unless the error is [`ServiceError::Interrupted`]: then the application is kept out until the
+/// swap is repeated.
+pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
     let account = Account::for_request(request)?;
     let mut connection = connect(request).await?;
 
@@ -91,17 +92,17 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
             return Ok(None);
         }
         let reason = format!("the database `{from}` is missing on the server");
-        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason).into());
     }
 
     if !table_swap.is_moved(&mut connection).await? {
         table_swap.begin(&mut connection).await?;
     }
-    table_swap.finish(&mut connection).await.map_err(interrupted)
+    table_swap.finish(&mut connection).await.map_err(|error| interrupted(&error))
 }
 
-fn interrupted(error: io::Error) -> io::Error {
-    io::Error::new(io::ErrorKind::Interrupted, error)
+fn interrupted(error: &io::Error) -> ServiceError {
+    ServiceError::Interrupted(error.to_string())
 }
 
 impl TableSwap<'_> {
@@ -112,7 +113,7 @@ impl TableSwap<'_> {
     }
 
     /// Moves the tables, or leaves everything as it was.
-    async fn begin(&self, connection: &mut Conn) -> io::Result<()> {
+    async fn begin(&self, connection: &mut Conn) -> Result<(), ServiceError> {
         let Self { account, live, from, replaced, incoming, .. } = self;
         // The live database may have been dropped.
         for name in [live, replaced] {
@@ -144,8 +145,8 @@ impl TableSwap<'_> {
             let drop = format!("DROP TABLE IF EXISTS `{replaced}`.{REPLACED_DEFINITIONS_TABLE}");
             connection.query_drop(drop).await.map_err(io_error)
         };
-        rollback.await.map_err(interrupted)?;
-        Err(error)
+        rollback.await.map_err(|error| interrupted(&error))?;
+        Err(error.into())
     }
 
     /// Creates the stashed definitions in the live database, and gives the application its rights back. Some views

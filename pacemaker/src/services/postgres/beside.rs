@@ -11,6 +11,7 @@ use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use tokio_postgres::Client;
 
 use super::{ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, wal};
+use crate::services::ServiceError;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
@@ -68,7 +69,7 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -
 }
 
 /// Renames both databases, and returns the size of the replaced one.
-pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
+pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
     let from = account.side_name(swap.from);
@@ -86,10 +87,10 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
         rename(&client, request, [&account.name, &from, &replaced]).await?;
     } else if !databases.contains(&replaced) {
         let reason = format!("the database `{from}` is missing on the server");
-        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason).into());
     }
 
-    super::size(&client, &replaced).await
+    Ok(super::size(&client, &replaced).await?)
 }
 
 async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
@@ -106,7 +107,7 @@ async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
 /// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. The
 /// `RENAME` waits for the existing sessions, which a second connection ends in the meantime. If this process dies, the
 /// server rolls back.
-async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> io::Result<()> {
+async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> Result<(), ServiceError> {
     let [live, from, replaced] = names;
     let second_client = connect(request).await?;
     let marker = if request.is_managed { wal::marker(live) } else { String::new() };
@@ -124,8 +125,8 @@ async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> 
         tokio::select! {
             result = &mut renaming => return result.map_err(|error| {
                 let is_refused = error.as_db_error().is_some_and(|error| error.severity() == "ERROR");
-                let kind = if is_refused { io::ErrorKind::Other } else { io::ErrorKind::Interrupted };
-                io::Error::new(kind, io_error(&error))
+                let error = io_error(&error);
+                if is_refused { ServiceError::from(error) } else { ServiceError::Interrupted(error.to_string()) }
             }),
             _ = attempts.tick() => {
                 // If a session cannot be ended, the error of the `RENAME` names it.

@@ -7,6 +7,7 @@ use std::io::{self, BufRead};
 
 use super::transfer;
 use super::wire::RespClient;
+use crate::services::ServiceError;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
@@ -78,10 +79,10 @@ pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swa
     let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
     let args: Vec<&[u8]> = [SWAP_SCRIPT, b"0"].into_iter().chain(args).chain(databases).collect();
-    client.execute(&[&[&b"EVAL"[..]], &args[..]].concat()).map_err(|error| match error.kind() {
+    client.execute(&[&[&b"EVAL"[..]], &args[..]].concat()).map_err(|error| match ServiceError::from(error) {
         // The server itself has refused.
-        io::ErrorKind::Other => error,
-        _ => io::Error::new(io::ErrorKind::Interrupted, error),
+        refusal @ ServiceError::RedisReply(_) => refusal.into(),
+        error => ServiceError::Interrupted(error.to_string()).into(),
     })
 }
 

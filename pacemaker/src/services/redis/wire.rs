@@ -4,7 +4,7 @@
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 
-use crate::services::{CONNECT_LIMIT, TIMEOUT};
+use crate::services::{CONNECT_LIMIT, ServiceError, TIMEOUT};
 use pacemaker_core::records::services::Offer;
 
 /// The longest line: the text of an error. All other lines contain a number.
@@ -236,7 +236,7 @@ fn number(digits: &[u8]) -> io::Result<i64> {
 
 /// The server's error in its own words.
 fn server_error(message: &[u8]) -> io::Error {
-    io::Error::other(String::from_utf8_lossy(message).into_owned())
+    ServiceError::RedisReply(String::from_utf8_lossy(message).into_owned()).into()
 }
 
 /// The input ends too early, or has another format.
