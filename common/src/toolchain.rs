@@ -4,7 +4,7 @@
 //! project ─► `tools: {node: 22}` ─► ToolSpec ─► the build chooses and fetches ─► Toolchain ─► mounted in each sandbox
 //! ```
 //! [`tools`] lists what exists, and [`choice`] selects a version. `project::version` reads what a project asks for,
-//! `pacemaker_core::toolchains` decides what a release keeps, and `heart::toolchains` fetches and mounts them.
+//! `pacemaker_views::toolchains` decides what a release keeps, and `heart::toolchains` fetches and mounts them.
 
 pub mod choice;
 pub mod range;

@@ -3,7 +3,7 @@
 //! They are stored in an ordinary directory service, [`SERVICE`], under their own paths. So placement, backups,
 //! restores and moves need not know about them. An absolute path is in an image, and becomes a volume.
 //!
-//! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
+//! To read how a path is first kept, read `pacemaker/core/src/kept_paths.rs`, which stops the instances that
 //! wrote to it, and then `heart/src/instances/keep.rs`, which carries their files over.
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! The replicated state, and everything that [`State::apply`] reaches.
 //!
-//! Every pacemaker must derive the same bytes from the same log, also from the log of an older version. So a change to a
-//! rule or to a stored sentence needs a new protocol feature. Code that only reads the state belongs in the crate
+//! Every pacemaker must derive the same bytes from the same log, also from the log of an older version. So a change to
+//! a rule or to a stored sentence needs a new protocol feature. Code that only reads the state belongs in the crate
 //! `pacemaker-views`, where it may change freely.
 //!
 //! From the bottom: [`records`] is the data, which [`State`] contains, and [`lookups`] answers the questions that

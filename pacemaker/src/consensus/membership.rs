@@ -4,7 +4,7 @@
 //! ```text
 //! joined the cluster ──► learner ──(caught up, and the number becomes odd)──► voter ──► out, for good
 //! ```
-//! [`pacemaker_core::nodes::membership`] decides who should vote. The group changes one step at a time. Each step is a
+//! [`pacemaker_views::nodes::membership`] decides who should vote. The group changes one step at a time. Each step is a
 //! log entry, so if a leader fails halfway, the next leader completes the step. A new protocol version is adopted only
 //! between two steps, so that no pacemaker joins meanwhile that does not know it.
 //!

@@ -1,4 +1,4 @@
-//! The duty that measures the instance types with `scale`, and changes their quantities as the core decides.
+//! The duty that measures the instance types with `scale`, and changes their quantities as `pacemaker_views` decides.
 
 pub(crate) mod backlog;
 

@@ -6,9 +6,9 @@
 //!     the log ◄── ReportCronRuns ◄── what came of it ◄── attempt ◄──────────────┘
 //!                 (whoever leads)                        (while it has the permission)
 //! ```
-//! Every pacemaker runs this loop. While it leads, it asks the core what is due, records that in its own term, and
-//! makes an attempt for each run that the record grants. Attempts continue after the pacemaker has lost the leadership.
-//! If the state says that a run has ended in another way, its attempt is dropped.
+//! Every pacemaker runs this loop. While it leads, it asks `pacemaker_views` what is due, records that in its own term,
+//! and makes an attempt for each run that the record grants. Attempts continue after the pacemaker has lost the
+//! leadership. If the state says that a run has ended in another way, its attempt is dropped.
 //!
 //! This module never decides what is due, never sends anything before it is recorded, and never sends anything for
 //! another pacemaker's record.

@@ -1,4 +1,4 @@
-//! The duties that carry out the rules of [`pacemaker_core::health`].
+//! The duties that carry out the rules of [`pacemaker_views::health`].
 
 mod hung;
 mod pages;

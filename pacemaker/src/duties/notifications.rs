@@ -1,5 +1,5 @@
 //! Notifications: the leader finds problems (`watching`), and sends the messages that the log has queued (`delivery`).
-//! [`pacemaker_core::notifications`] has the rules.
+//! [`pacemaker_views::notifications`] has the rules.
 //!
 //! To add a format, write a file in `channels/`, and add its name to `ChannelKind` and its line to `Sender::send`.
 

@@ -1,6 +1,6 @@
 //! The duty that watches the servers of each database with a standby, and gives them their roles.
 //!
-//! It talks to their supervisors directly, so it works while agents are dead. The decisions are in the core.
+//! It talks to their supervisors directly, so it works while agents are dead. The decisions are in `pacemaker_views`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -122,7 +122,7 @@ impl Duty for Standbys {
             instructions.iter().filter_map(|instruction| Some((instruction.node, instruction.address?))).collect();
         self.end_plain_replication(watch, &servers, password);
 
-        // A server that has no address or does not answer gets no status, which the core takes into account.
+        // A server that has no address or does not answer gets no status, which `pacemaker_views` takes into account.
         let requests = instructions.iter().map(|instruction| async move {
             let status =
                 async { call(instruction.address?, password, &instruction.request, RESPONSE_LIMIT).await.ok() };

@@ -1,4 +1,4 @@
-//! Operations on the definition of an application. The core derives the new definition.
+//! Operations on the definition of an application. `pacemaker_views` derives the new definition.
 //! This module checks roles and pins images.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The endpoints that deploy an application: from an upload, as a copy, or as a rebuild.
 //!
 //! Each endpoint builds a [`Submission`] and passes it to [`deploy`], so start reading there. This module gathers the
-//! facts that need IO, and [`State::derive_deployment`] decides everything else.
+//! facts that need IO, and [`pacemaker_views::deployment::derive_deployment`] decides everything else.
 
 mod request;
 
@@ -28,7 +28,7 @@ use pacemaker_views::deployment::{
     derive_deployment,
 };
 use pacemaker_views::nodes::offers;
-use pacemaker_views::releases::deploy::{self, DeployedSource};
+use pacemaker_views::releases::source::{self, DeployedSource};
 
 use self::request::Submission;
 use super::comparison::{is_dry_run, is_try_out};
@@ -105,7 +105,7 @@ pub(crate) async fn rebuild(
 
 /// The source of the application's current release.
 fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedSource> {
-    api.read(|state| deploy::deployed(state, application)).ok_or_else(|| {
+    api.read(|state| source::deployed(state, application)).ok_or_else(|| {
         let detail = "The application has no current release to deploy: promote a release, or deploy a new one first.";
         Failure::conflict("version_state", "The application has no current release.", detail)
     })
@@ -141,7 +141,7 @@ async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission:
     let mut attempts = 1;
     loop {
         let DerivedDeployment { commands, notices, mut story } = derive(api, &request, &mut images).await?;
-        // The caller's plan comes before the decisions of the core.
+        // The caller's plan comes before the decisions of `pacemaker_views`.
         story.plan.splice(..0, plan.clone());
 
         match api.propose_job(with_keys(commands, &key), story, confirms.as_ref()).await {
@@ -179,7 +179,7 @@ async fn check_source(api: &Api, caller: &Caller, request: &DeploymentRequest) -
     Ok(())
 }
 
-/// Derives a deployment from the state as it is now, and looks up the images that the core asks for.
+/// Derives a deployment from the state as it is now, and looks up the images that `pacemaker_views` asks for.
 /// They are added to `images`, so that another attempt does not look them up again.
 async fn derive(api: &Api, request: &DeploymentRequest, images: &mut ResolvedImages) -> ApiResult<DerivedDeployment> {
     // Without a leader there are no reports. That error is ignored, because the proposal fails with a better message.

@@ -21,7 +21,7 @@ use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::kept_paths::{due_search, nodes_of_writers};
 use pacemaker_core::records::applications::Application;
 use pacemaker_views::deployment::kept_paths::{check_hearts_keep_paths, check_space_to_keep};
-use pacemaker_views::releases::deploy;
+use pacemaker_views::releases::source;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -257,7 +257,7 @@ pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths:
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    if let Some(paths) = api.read(|state| Some(deploy::deployed(state, id)?.suggested_keep))
+    if let Some(paths) = api.read(|state| Some(source::deployed(state, id)?.suggested_keep))
         && !paths.is_empty()
     {
         let reports = api.reports().await?;

@@ -281,7 +281,7 @@ async fn incoming(api: &Api, caller: &Caller, digest: &Digest) -> Incoming {
     }
 }
 
-/// True if the package exists for the caller: see [`State::may_use_package`](pacemaker_core::State::may_use_package).
+/// True if the package exists for the caller: see [`pacemaker_views::packages::stored::may_use_package`].
 async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
     let Some(user) = caller.user() else {
         return true;

@@ -1,6 +1,6 @@
 //! Protected applications: their endpoints, and the guard in front of all other endpoints.
 //!
-//! The core's [`Policy`](pacemaker_core::protection::Policy) says how protection applies to each endpoint, and `guard`
+//! [`Policy`](pacemaker_views::protection::policy::Policy) says how protection applies to each endpoint, and `guard`
 //! enforces that.
 
 pub(super) mod guard;

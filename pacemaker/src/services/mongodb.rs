@@ -2,7 +2,7 @@
 //!
 //! The server sets up its only account itself (`mongodb/start.sh`), so the pacemaker never connects to it. The names
 //! of the account and the database are the same everywhere, so that a backup works in any application.
-//! `pacemaker/core/src/services/image_servers.rs` explains backups and restores.
+//! `pacemaker/views/src/managed_servers/images.rs` explains backups and restores.
 
 use std::collections::BTreeMap;
 use std::io;

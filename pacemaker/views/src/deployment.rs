@@ -37,7 +37,7 @@ use pacemaker_core::records::settings::Sealed;
 use crate::deployment::draft::Draft;
 use crate::deployment::images::{ImageLookup, ResolvedImages, VolumesError};
 use crate::deployment::settings::NewSetting;
-use crate::releases::deploy::DeployedSource;
+use crate::releases::source::DeployedSource;
 
 /// A request to deploy, with its secrets sealed and its random values chosen.
 #[derive(Debug)]

@@ -1,5 +1,5 @@
 //! The lease of exclusive instances: until when they may run without contact to a pacemaker. Instances whose files
-//! exist only on this node need none (`State::needs_lease`).
+//! exist only on this node need none (`needs_lease`).
 //!
 //! ```text
 //! pacemaker ──acknowledges──► heart ──extends──► lease file ◄──reads when it is over── shim

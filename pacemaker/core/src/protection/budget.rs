@@ -7,7 +7,7 @@ use common::assignment::PackageReference;
 use common::size::ByteSize;
 
 use crate::data::backups::nightly;
-use crate::data::backups::plans::all_backups;
+use crate::data::backups::plans::stored_backups;
 use crate::limits::{POINTS_DISK_PERCENT, POINTS_LEAVE_FREE_PERCENT};
 use crate::protection::protected;
 use crate::records::applications::{Application, Version};
@@ -35,7 +35,7 @@ pub(crate) fn point_packages(state: &State) -> impl Iterator<Item = &PackageRefe
 
 /// The bytes that are stored only for points. Equal backups are stored once.
 fn bytes_of_points(state: &State) -> u64 {
-    let backups = all_backups(state).filter(|backup| {
+    let backups = stored_backups(state).filter(|backup| {
         backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR)
     });
     let stored = backups.map(|backup| &backup.content).chain(point_packages(state));

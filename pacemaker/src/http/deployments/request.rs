@@ -1,5 +1,5 @@
-//! Turns what a caller has sent into the request that the core takes: checks sizes, reads the manifest, seals the
-//! settings, and chooses the random values.
+//! Turns what a caller has sent into the request that `pacemaker_views` takes: checks sizes, reads the manifest, seals
+//! the settings, and chooses the random values.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_views::deployment::settings::NewSetting;
 use pacemaker_views::deployment::{CodeSource, DeploymentOptions, DeploymentRequest};
-use pacemaker_views::releases::deploy::DeployedSource;
+use pacemaker_views::releases::source::DeployedSource;
 use serde::Serialize;
 
 use super::cron_key;

@@ -13,7 +13,7 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::nightly;
-use crate::data::backups::plans::all_backups;
+use crate::data::backups::plans::stored_backups;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, Bucket, Buckets};
 use crate::records::outcome::{Outcome, Rejection};
@@ -129,7 +129,7 @@ pub fn needed_objects(state: &State) -> BTreeSet<(u32, &str)> {
         state.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
 
     let indexes = nightly::all_backups(state).filter_map(|(.., backups)| backups.archive.index.as_ref());
-    for location in all_backups(state).map(|backup| &backup.place).chain(indexes) {
+    for location in stored_backups(state).map(|backup| &backup.place).chain(indexes) {
         if let BackupLocation::Bucket { number, key } = location {
             needed.insert((*number, key.as_str()));
         }
@@ -160,7 +160,7 @@ pub(crate) fn record_object(state: &mut State, location: &BackupLocation) -> boo
 
 /// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
 pub(crate) fn record_objects_of_backups(state: &mut State) {
-    let locations: Vec<BackupLocation> = all_backups(state).map(|backup| backup.place.clone()).collect();
+    let locations: Vec<BackupLocation> = stored_backups(state).map(|backup| backup.place.clone()).collect();
     for location in locations {
         record_object(state, &location);
     }

@@ -130,11 +130,11 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
 
 /// The contents of backups that pacemakers keep.
 pub(crate) fn backup_contents(state: &State) -> impl Iterator<Item = &PackageReference> {
-    all_backups(state).filter(|backup| backup.place == BackupLocation::Pacemakers).map(|backup| &backup.content)
+    stored_backups(state).filter(|backup| backup.place == BackupLocation::Pacemakers).map(|backup| &backup.content)
 }
 
 /// All backups, including those that are being restored, and those of deleted services.
-pub(crate) fn all_backups(state: &State) -> impl Iterator<Item = &Backup> {
+pub(crate) fn stored_backups(state: &State) -> impl Iterator<Item = &Backup> {
     state
         .applications
         .values()

@@ -224,7 +224,7 @@ fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
     });
 
     let original = application(&world, DEFAULT).id;
-    let content = releases::deploy::deployed(&world.state, original).unwrap();
+    let content = releases::source::deployed(&world.state, original).unwrap();
 
     let derived = requests::derive_all(&world, &requests::deployment(LIVE, content, CodeSource::Promotion(original)));
 

@@ -10,7 +10,7 @@ use pacemaker_core::records::definitions::Definition;
 use pacemaker_views::definition::document::{self, Unmentioned};
 use pacemaker_views::definition::{compile, previous_code};
 use pacemaker_views::deployment::{CodeSource, DeploymentRequest};
-use pacemaker_views::releases::deploy;
+use pacemaker_views::releases::source;
 
 use super::differences::differences;
 use super::generators::{SECRET, choose, random_definition, random_manifest, random_value};
@@ -200,7 +200,7 @@ fn roll_back_code(world: &mut World, workspace: &str) -> Result<(), Rejection> {
 
 fn promote(world: &mut World, workspace: &str) -> Result<(), Rejection> {
     let original = application(world, workspace).id;
-    let content = deploy::deployed(&world.state, original).unwrap();
+    let content = source::deployed(&world.state, original).unwrap();
     let source =
         choose(&mut world.random, &[CodeSource::Promotion(original), CodeSource::PromotionWithSettings(original)]);
     let request = requests::deployment(other_workspace(workspace), content, source);

@@ -19,7 +19,7 @@ use pacemaker_views::deployment::{
     CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, Surroundings,
     derive_deployment,
 };
-use pacemaker_views::releases::deploy::DeployedSource;
+use pacemaker_views::releases::source::DeployedSource;
 
 use super::{DEFAULT, PREVIEW, application, definition, hello, stub, type_name};
 use crate::world::World;
