@@ -130,7 +130,7 @@ fn pair<'a>(state: &'a State, server: ApplicationId, reports: &'a ServerNodeRepo
         return None;
     }
 
-    Some(Pair { state: state, server, record: server.replication.as_deref()?, primary: server.data_node?, reports })
+    Some(Pair { state, server, record: server.replication.as_deref()?, primary: server.data_node?, reports })
 }
 
 impl Pair<'_> {
