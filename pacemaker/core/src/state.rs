@@ -250,7 +250,7 @@ impl State {
     }
 
     /// The last change to crons or their runs. Until it changes, a leader that had no decisions about crons has none
-    /// before the [deadline](crate::crons::CronPlanner::next_deadline).
+    /// before the deadline of its `CronPlanner`.
     pub fn crons_generation(&self) -> Generation {
         self.crons_generation
     }

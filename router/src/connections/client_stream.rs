@@ -32,7 +32,7 @@ impl ClientStream {
         Self { activity: Arc::clone(&socket.tracked().activity), stream: Some(CoalescingSocket(socket)), intake }
     }
 
-    /// Takes the socket back from a connection that [rests](Activity::rests).
+    /// Takes the socket back from a connection that [rests](Activity::is_resting).
     pub(crate) fn into_socket(mut self) -> Option<ClientSocket> {
         self.stream.take().map(|stream| stream.0)
     }
