@@ -61,8 +61,8 @@ struct ContactState {
 pub(crate) struct ContactTimes {
     /// One TTL after the last acknowledged report was sent, by this heart or an earlier one.
     pub(crate) valid_until: Moment,
-    /// When this heart sent its last acknowledged report; the heart's start if there is no such report.
-    pub(crate) acknowledged: Moment,
+    /// When this heart sent its last acknowledged report.
+    pub(crate) acknowledged: Option<Moment>,
     /// When the last answered request for the assignment was sent.
     pub(crate) confirmed: Option<Moment>,
 }
@@ -81,7 +81,7 @@ impl Contact {
     /// Records that a report sent at `sent` was acknowledged, which is valid for one TTL.
     pub(crate) fn record_acknowledged(&self, sent: Moment, ttl: Span) {
         self.change(|last_contact| {
-            last_contact.acknowledged = last_contact.acknowledged.max(sent);
+            last_contact.acknowledged = last_contact.acknowledged.max(Some(sent));
             last_contact.valid_until = last_contact.valid_until.max(sent.after(ttl));
         });
     }
@@ -101,9 +101,9 @@ impl Contact {
         self.state.lock().is_removed
     }
 
-    /// The time since the last acknowledged report was sent.
+    /// The time since the last acknowledged report was sent, or else since the heart's start.
     pub(crate) fn since_contact(&self, now: Moment) -> Span {
-        now.since(self.last_contact().acknowledged)
+        now.since(self.last_contact().acknowledged.unwrap_or(Moment(0)))
     }
 
     /// When pacemakers responded so far.
@@ -155,10 +155,14 @@ impl FenceRule {
             return Fence::Open;
         }
 
+        // The rest of an earlier heart's lease keeps instances running, but it may expire in the middle of a start.
+        let has_own_lease = last_contact.acknowledged.is_some();
+        let is_confirmed = last_contact.confirmed.is_some_and(|at| at >= self.lost_at);
+
         self.fence = if now > last_contact.valid_until {
             self.lost_at = now;
             Fence::Closed
-        } else if self.fence == Fence::Open || last_contact.confirmed.is_some_and(|at| at >= self.lost_at) {
+        } else if self.fence == Fence::Open || (has_own_lease && is_confirmed) {
             Fence::Open
         } else {
             Fence::Unconfirmed
@@ -187,7 +191,7 @@ mod tests {
     fn last_contact(acknowledged: u64, confirmed: Option<u64>) -> ContactTimes {
         ContactTimes {
             valid_until: Moment(acknowledged + 3000),
-            acknowledged: Moment(acknowledged),
+            acknowledged: Some(Moment(acknowledged)),
             confirmed: confirmed.map(Moment),
         }
     }
@@ -206,6 +210,18 @@ mod tests {
         assert_eq!(rule.evaluate(reconnected, Moment(4000)), Fence::Unconfirmed);
         let confirmed = last_contact(3900, Some(4000));
         assert_eq!(rule.evaluate(confirmed, Moment(4001)), Fence::Open);
+    }
+
+    #[test]
+    fn nothing_starts_on_the_rest_of_an_earlier_hearts_lease() {
+        let contact = Contact::new(Moment(500));
+        let mut rule = FenceRule::new(true);
+
+        contact.record_confirmed(Moment(400));
+        assert_eq!(contact.evaluate(&mut rule, Moment(410)), Fence::Unconfirmed);
+
+        contact.record_acknowledged(Moment(420), Span(3000));
+        assert_eq!(contact.evaluate(&mut rule, Moment(430)), Fence::Open);
     }
 
     #[test]

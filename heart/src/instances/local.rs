@@ -57,8 +57,8 @@ pub enum Fence {
     /// Pacemakers respond: exclusive instances run.
     #[default]
     Open,
-    /// Pacemakers respond (again), but have not confirmed the assignment yet: running instances continue, but none is
-    /// started.
+    /// The lease is valid, but pacemakers have not yet confirmed the assignment and acknowledged a report of this
+    /// heart: running instances continue, but none is started.
     Unconfirmed,
     /// No pacemaker has responded for longer than the node's TTL: none may run.
     Closed,

@@ -220,7 +220,8 @@ impl MainLoop {
             tracing::info!(?fence, "the lease of exclusive instances changed");
             self.local.fence = fence;
         }
-        if fence == Fence::Unconfirmed {
+        // Before the first acknowledged report, a confirmation would not open the fence, and would only repeat this.
+        if fence == Fence::Unconfirmed && self.contact.last_contact().acknowledged.is_some() {
             self.contact.confirm.notify_one();
         }
 
