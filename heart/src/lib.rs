@@ -54,4 +54,5 @@ pub use machine::clock::Moment;
 pub use machine::directories::run_directories;
 pub use machine::disk_usage::{disk_fill, disk_parts};
 pub use machine::listening::is_local;
+pub use process::ending::has_unlogged_end;
 pub use start::{Error, Running, run, start};

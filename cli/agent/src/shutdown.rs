@@ -27,6 +27,8 @@ const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
 const DRAIN_LIMIT: Duration = Duration::from_secs(120);
 /// The timeout for the pacemakers during the drain: enough for an election.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
+/// The longest wait until the heart has logged how the processes ended. It normally needs milliseconds.
+const LOGGING_LIMIT: Duration = Duration::from_secs(3);
 /// The minimum time that a drained router serves. `packaging/haproxy.cfg` needs two seconds to notice the drain.
 const BALANCER_WAIT: Duration = Duration::from_secs(4);
 /// The time between two requests for the progress of the drain.
@@ -89,5 +91,17 @@ pub(crate) async fn stop_applications(heart: &Path) -> Result<(), Error> {
     applications::stop(&remaining).await?;
     let processes = applications.len() + remaining.len();
     tracing::info!(processes, "stopped the applications for the shutdown");
+
+    if timeout(LOGGING_LIMIT, wait_for_logged_ends(heart)).await.is_err() {
+        tracing::warn!("could not add the end of every process to its instance's log before the shutdown");
+    }
     Ok(())
+}
+
+/// The next heart cannot log these ends, because it discards the records of an earlier boot.
+async fn wait_for_logged_ends(heart: &Path) {
+    let mut interval = host::ticker(POLL_INTERVAL);
+    while heart::has_unlogged_end(heart) {
+        interval.tick().await;
+    }
 }

@@ -13,7 +13,7 @@ use node::tls::wall_clock;
 use super::last_output;
 use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
 use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log};
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{Directories, WorkDirectory, run_directories};
 use crate::records;
 use crate::sandbox::{LimitEvents, Sandbox};
 
@@ -133,6 +133,15 @@ impl End {
             tracing::warn!(%directory, %error, "could not add the end of a process to the instance's log");
         }
     }
+}
+
+/// True if the process of an instance has ended, and the heart has not yet added that to the instance's log.
+pub fn has_unlogged_end(data_dir: &Path) -> bool {
+    let instances = Directories::new(data_dir.to_owned()).instances();
+    run_directories(data_dir)
+        .into_iter()
+        .filter(|run| run.starts_with(&instances) && *run == WorkDirectory::from_run(run).run())
+        .any(|run| matches!(ExitRecord::read(&run), Ok(Some(_))) && !run.join(LOGGED_MARKER).exists())
 }
 
 /// Adds to an instance's log why its process could not be started.
