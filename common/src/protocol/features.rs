@@ -192,7 +192,14 @@ features! {
         HeldCommits: "remembering why a commit is not live, and renewing the credentials of a repository",
         AddedExtensions: "adding extensions to a database without a manifest",
     ],
-    7 => [],
+    7 => [
+        ScaledRollbacks: "rollbacks that keep the quantities of `pm scale`",
+        WorkerRollbacks: "rollbacks that start workers at once, and stop the rejected release",
+        CrashingWorkers: "automatic rollbacks for a crashing worker",
+        OptionalWarmth: "stopping the previous release at once",
+        CronCommands: "following and aborting the command of a cron",
+        RepeatedHours: "hourly crons in the hour that a clock change repeats",
+    ],
 }
 
 impl Feature {
