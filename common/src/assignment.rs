@@ -379,12 +379,42 @@ pub struct HeartReport {
     /// The instances whose queue of connections was full in the last seconds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub overloaded: BTreeSet<InstanceId>,
+    /// The end of the grace period of each instance that has been told to stop, by the node's clock.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stop_deadlines: BTreeMap<InstanceId, Timestamp>,
+    /// The instances that were recently killed at the end of their grace period, including removed instances.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
     /// The status of each log drain on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub log_drains: BTreeMap<LogDrainId, LogDrainStatus>,
     /// The heart's protocol version.
     #[serde(rename = "release", default, skip_serializing_if = "ProtocolVersion::is_first")]
     pub protocol: ProtocolVersion,
+}
+
+/// The kill of an instance that was still running at the end of its grace period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeadlineKill {
+    /// When it was killed, by the node's clock.
+    pub at: Timestamp,
+    /// The grace period that it had.
+    pub grace: Span,
+}
+
+impl DeadlineKill {
+    /// Says how to get a longer grace period. `application` is the argument for `pm`, with `--workspace` if necessary.
+    pub fn advice(&self, application: &str, instance_type: &str) -> String {
+        /// The grace periods to suggest. The last is the longest that a manifest may have.
+        const SUGGESTIONS: [Span; 3] = [Span::seconds(5 * 60), Span::seconds(15 * 60), Span::seconds(60 * 60)];
+
+        match SUGGESTIONS.into_iter().find(|longer| *longer > self.grace) {
+            Some(longer) => {
+                format!("`pm set {application} --type {instance_type} stop.grace={longer}` gives it more time")
+            }
+            None => "no longer grace period is possible, so split its work into shorter tasks".to_owned(),
+        }
+    }
 }
 
 /// A newer patch release of a toolchain.
