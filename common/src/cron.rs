@@ -1,9 +1,9 @@
 //! When a cron is due: its expression, its time zone, and the times that follow from them.
 //!
-//! Due times are instants, and one rule determines them for every expression: a matching local time is due at the
-//! first instant at which the zone's clock shows it or a later time. So times that a clock change skips are due at the
-//! first instant after the gap, together with anything else that is due then. A time that a clock change repeats is
-//! due only once, the first time.
+//! Due times are instants, and one rule determines them: a matching local time is due at the first instant at which
+//! the zone's clock shows it or a later time. So times that a clock change skips are due at the first instant after
+//! the gap, together with anything else that is due then. A time that a clock change repeats is due only the first
+//! time, unless the expression matches every hour: such a cron is meant to run all day, so it is due both times.
 //!
 //! ```text
 //! text ── expression ──> Pattern ── next_from ──> local minute ── Zone ──> Timestamp
@@ -75,19 +75,38 @@ impl Schedule {
     /// (`%n`) is so long that the search gives up, or the calendar ends.
     pub fn next_after(&self, after: Timestamp, zone: &Zone) -> Option<Timestamp> {
         let pattern = self.pattern.as_ref()?;
-        let mut minute = zone.first_minute_due_after(after)?;
-
-        // The first match is the result, except for unusual clock changes that have never occurred.
-        for _ in 0..CANDIDATES_MAX {
-            minute = pattern.next_from(minute)?;
-            let slot = zone.due(minute)?;
-            if slot > after {
-                return Some(slot);
-            }
-            minute = minute.saturating_add(1);
+        let first = first_occurrence_after(after, pattern, zone);
+        if !pattern.matches_every_hour() {
+            return first;
         }
-        None
+
+        first.into_iter().chain(repetition_after(after, pattern, zone)).min()
     }
+}
+
+/// The first time after `after` at which the clock reaches a matching minute that it has not shown before.
+fn first_occurrence_after(after: Timestamp, pattern: &Pattern, zone: &Zone) -> Option<Timestamp> {
+    let mut minute = zone.first_minute_due_after(after)?;
+
+    // The first match is the result, except for unusual clock changes that have never occurred.
+    for _ in 0..CANDIDATES_MAX {
+        minute = pattern.next_from(minute)?;
+        let slot = zone.due(minute)?;
+        if slot > after {
+            return Some(slot);
+        }
+        minute = minute.saturating_add(1);
+    }
+    None
+}
+
+/// The first time after `after` at which the clock repeats a matching minute.
+///
+/// Only the nearest clock change is examined. A minute that a later change repeats has its first occurrence after
+/// `after` too, so its repetition cannot be the next due time.
+fn repetition_after(after: Timestamp, pattern: &Pattern, zone: &Zone) -> Option<Timestamp> {
+    let minute = pattern.next_from(zone.first_minute_since_change(after)?)?;
+    zone.repetition(minute).filter(|slot| *slot > after)
 }
 
 /// The most matching local minutes that [`Schedule::next_after`] examines to find the next due time.

@@ -41,6 +41,11 @@ impl Pattern {
         None
     }
 
+    /// True if the hour field is `*`, or means the same.
+    pub(super) fn matches_every_hour(&self) -> bool {
+        (0..DAY / HOUR).all(|hour| self.hours.next(hour) == hour)
+    }
+
     /// The minute itself if it matches. Otherwise a later minute, such that no minute before it matches.
     fn earliest(&self, minute: i64) -> i64 {
         let day = minute.div_euclid(DAY);

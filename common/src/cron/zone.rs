@@ -150,6 +150,26 @@ impl Zone {
             }
         }
     }
+
+    /// The first local minute that the clock shows both after `after` and since a clock change. That change is the
+    /// first one that could still repeat a minute; none if the zone has no such change.
+    pub(super) fn first_minute_since_change(&self, after: Timestamp) -> Option<i64> {
+        let after_ms = instant(after)?.as_millisecond();
+        let earliest = jiff::Timestamp::from_millisecond(after_ms - REPEATED_MAX_MS).ok()?;
+        let change = self.time_zone.as_ref()?.following(earliest).next()?;
+
+        let start_ms = after_ms.max(change.timestamp().as_millisecond() - 1);
+        Some((start_ms + offset_ms(change.offset())).div_euclid(MINUTE_MS) + 1)
+    }
+
+    /// The instant at which the clock shows this local minute for the second time, if a clock change repeats it.
+    pub(super) fn repetition(&self, minute: i64) -> Option<Timestamp> {
+        let local = calendar::date_time(minute)?;
+        match self.time_zone.as_ref()?.to_ambiguous_timestamp(local).offset() {
+            AmbiguousOffset::Fold { before: _, after } => timestamp(minute * MINUTE_MS - offset_ms(after)),
+            AmbiguousOffset::Unambiguous { .. } | AmbiguousOffset::Gap { .. } => None,
+        }
+    }
 }
 
 fn look_up(name: &str) -> Option<TimeZone> {

@@ -198,7 +198,6 @@ features! {
         CrashingWorkers: "automatic rollbacks for a crashing worker",
         OptionalWarmth: "stopping the previous release at once",
         CronCommands: "following and aborting the command of a cron",
-        RepeatedHours: "hourly crons in the hour that a clock change repeats",
     ],
 }
 

@@ -5,7 +5,8 @@ joined by `;`, in minutes since 1970: every slot after FROM up to TO.
 
 The rule: a local minute that matches is due at the first instant at which the zone's clock shows
 that minute or a later one. Near a clock change that is what this does, minute by minute. Where the
-offset stays what it is for days around, it is subtracted.
+offset stays what it is for days around, it is subtracted. An expression for every hour is also due
+whenever the clock shows a matching minute again.
 """
 
 import calendar
@@ -44,6 +45,7 @@ class Clock:
             if len({self.offsets[day + away] for away in range(-2, 4)}) > 1
         }
         self.due_on = {}
+        self.shown_on = {}
 
     def offset(self, minute):
         time = datetime.datetime.fromtimestamp(minute * 60, self.zone)
@@ -67,6 +69,14 @@ class Clock:
                 instant += 1
             self.due_on[day] = minutes
         return self.due_on[day]
+
+    def shown(self, day):
+        """Every instant at which the clock shows a local day, with the minute of that day."""
+        if day not in self.shown_on:
+            instants = range((day - 1) * DAY, (day + 2) * DAY)
+            times = ((instant, instant + self.offset(instant) - day * DAY) for instant in instants)
+            self.shown_on[day] = [(instant, time) for instant, time in times if 0 <= time < DAY]
+        return self.shown_on[day]
 
     def windows(self):
         """Days around clock changes, and around new years."""
@@ -207,12 +217,17 @@ def matches(expression):
 
 def slots(clock, expression, first, last):
     matching = matches(expression)
+    hour = expression.split()[1]
+    is_hourly = every(hour) == 1 or len(values(hour, 0, 23)) == 24
     found = set()
     # What is skipped may be due a day later.
     for number in range(first - 2, last + 2):
         if number in matching:
             due = clock.due(number)
             found.update(due[of_day] for of_day in matching[number])
+            if is_hourly and number in clock.restless:
+                times = set(matching[number])
+                found.update(instant for instant, time in clock.shown(number) if time in times)
     return found
 
 

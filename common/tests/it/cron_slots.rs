@@ -84,7 +84,7 @@ fn time_that_is_repeated_is_due_at_its_first_occurrence() {
     );
     // The repeated hour has no slots the second time.
     check(
-        "*/30 * * * *",
+        "*/30 0-3 * * *",
         "America/New_York",
         "2026-11-01T00:30",
         "2026-11-01T03:00",
@@ -99,9 +99,35 @@ fn time_that_is_repeated_is_due_at_its_first_occurrence() {
 }
 
 #[test]
+fn cron_for_every_hour_runs_in_both_of_the_repeated_hours() {
+    for expression in ["@hourly", "0 0-23 * * *", "0 %1 * * *", "0 * * 10 0L"] {
+        check(
+            expression,
+            "Europe/Berlin",
+            "2026-10-25T01:00",
+            "2026-10-25T04:00",
+            &[
+                "2026-10-25T01:00:00+02:00",
+                "2026-10-25T02:00:00+02:00",
+                "2026-10-25T02:00:00+01:00",
+                "2026-10-25T03:00:00+01:00",
+            ],
+        );
+    }
+    // The repeated hour is the last of its day, so no first occurrence follows for a year.
+    check(
+        "30 * 4 4 *",
+        "America/Santiago",
+        "2026-04-04T23:00",
+        "2026-04-06T00:00",
+        &["2026-04-04T23:30:00-03:00", "2026-04-04T23:30:00-04:00"],
+    );
+}
+
+#[test]
 fn search_that_begins_in_a_repeated_hour_finds_what_follows_it() {
     let berlin = zone("Europe/Berlin");
-    let schedule = Schedule::parse("* * * * *").unwrap();
+    let schedule = Schedule::parse("* 1-4 * * *").unwrap();
 
     for (after, expected) in [
         ("2026-10-25T00:59:59.999Z", "2026-10-25T02:00:00Z"),

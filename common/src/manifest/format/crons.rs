@@ -27,7 +27,8 @@ pub(in super::super) static CRON: Table = Table(&[
     Key::optional(
         "timezone",
         "The IANA name of the schedule's time zone; UTC by default. \
-         A time that a clock change skips is due once just after it; one that it repeats is due once.",
+         A time that a clock change skips is due once just after it. \
+         A time that it repeats is due twice if the hour is *, and otherwise once.",
         Shape::Text(&rule::TIMEZONE),
     ),
     Key::optional(
