@@ -456,9 +456,11 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
             Condition::Starting(_) | Condition::Running { .. } => {
                 executor.supervise_once_assigned(supervision, assignments.clone());
             }
-            Condition::Idle | Condition::Failing { .. } | Condition::Stopping { .. } => {
+            Condition::Stopping { .. } => {
+                executor.stopping().insert(*id);
                 executor.supervise(supervision);
             }
+            Condition::Idle | Condition::Failing { .. } => executor.supervise(supervision),
         }
     }
 }

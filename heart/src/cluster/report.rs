@@ -16,6 +16,7 @@ use common::instance::InstanceState;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use host::error_chain;
+use node::tls::wall_clock;
 use tokio::sync::watch;
 
 use super::contact::{PacemakerContext, REMOVED_DELAY, node_ttl};
@@ -31,6 +32,9 @@ use crate::runtimes::server::watch_programs;
 /// five pacemakers for a second. With less time, it would always start with the same pacemakers, and never reach
 /// the pacemaker that responds.
 const ACK_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long a kill at a deadline stays in the reports: long enough for the user who deployed to look at the status.
+const DEADLINE_KILL_REPORTED_FOR: Span = Span::seconds(60 * 60);
 
 /// Posts reports until the heart shuts down.
 #[derive(Debug)]
@@ -93,13 +97,7 @@ impl Reporter {
 
             sequence += 1;
             self.isolation.firewall_failure = self.firewall_failure.borrow().clone();
-            let mut snapshot = self.snapshot.borrow_and_update().clone();
-            let usages = Arc::clone(&self.usages.borrow_and_update());
-            let is_measured =
-                |instance: &&mut InstanceReport| instance.pid.is_some() || instance.state == InstanceState::Running;
-            for instance in snapshot.instances.iter_mut().filter(is_measured) {
-                instance.usage = usages.get(&instance.id).cloned();
-            }
+            let snapshot = self.current_snapshot();
             if snapshot.instances.iter().any(|instance| instance.pid.is_some()) {
                 self.context.crash.at(CrashPoint::BeforeReport);
             }
@@ -117,6 +115,8 @@ impl Reporter {
                     overloaded: overloads.check(&snapshot.instances, &self.context.directories),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
+                    stop_deadlines: snapshot.stop_deadlines,
+                    deadline_kills: snapshot.deadline_kills,
                     load: load::read(self.context.directories.root()),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing_programs.borrow().clone(),
@@ -143,6 +143,21 @@ impl Reporter {
                 return;
             }
         }
+    }
+
+    /// The newest snapshot, with the usage of its instances and without old kills.
+    fn current_snapshot(&mut self) -> Snapshot {
+        let mut snapshot = self.snapshot.borrow_and_update().clone();
+        let usages = Arc::clone(&self.usages.borrow_and_update());
+        let is_measured =
+            |instance: &&mut InstanceReport| instance.pid.is_some() || instance.state == InstanceState::Running;
+        for instance in snapshot.instances.iter_mut().filter(is_measured) {
+            instance.usage = usages.get(&instance.id).cloned();
+        }
+
+        let now = wall_clock();
+        snapshot.deadline_kills.retain(|_, kill| now.since(kill.at) < DEADLINE_KILL_REPORTED_FOR);
+        snapshot
     }
 
     /// Posts a report. An error says why it was not acknowledged.

@@ -16,6 +16,7 @@ use std::{fs, io};
 
 use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
+use common::time::Timestamp;
 use host::{error_chain, remove_if_present};
 
 use super::keep::record::KeepRecord;
@@ -30,7 +31,7 @@ use crate::machine::removal::discard;
 use crate::process::ending::End;
 use crate::process::kind::NO_INSTANCE;
 use crate::process::runs;
-use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification};
+use crate::process::shim::{self, ExitRecord, ProcessRecord, StopRecord, StoredSpecification};
 use crate::records;
 
 /// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
@@ -66,7 +67,7 @@ pub enum Error {
 }
 
 /// The state of a run that an earlier heart started.
-enum EarlierRun {
+pub(super) enum EarlierRun {
     /// There was no run.
     Nothing,
     /// The run's process is still running.
@@ -135,8 +136,10 @@ fn adopt_instance(
         reset(&directory, &mut entry, boot_id);
     }
 
+    let stop_deadline = if matches!(earlier_run, EarlierRun::Alive(_)) { stop_deadline(&directory) } else { None };
     let (condition, failure) = match earlier_run {
         EarlierRun::Alive(process) if was_moved(&directory) => (stop_moved(process, id, &entry), None),
+        EarlierRun::Alive(process) if stop_deadline.is_some() => (stopping(process, &entry), None),
         EarlierRun::Alive(process) => {
             tracing::info!(instance = %id, pid = process.application.pid, "adopted a process");
             let condition = if has_passed {
@@ -146,15 +149,7 @@ fn adopt_instance(
             };
             (condition, None)
         }
-        EarlierRun::Unclear(process) => {
-            let text = "could not read the records of the process: ending it";
-            let condition = Condition::Stopping {
-                process,
-                kill_at: Moment(0),
-                reason: StopReason::Failed(failure(FailureCode::Exited, text)),
-            };
-            (condition, None)
-        }
+        EarlierRun::Unclear(process) => (kill_unclear(process), None),
         EarlierRun::Ended => {
             let end = End::read(&directory.run());
             entry.needs_startup |= end.stop_requested && !entry.is_asleep;
@@ -167,6 +162,7 @@ fn adopt_instance(
     let has_ended = condition == Condition::Idle;
     let mut local = LocalInstance::idle(entry);
     local.condition = condition;
+    local.stop_deadline = stop_deadline;
     if failure.is_some() {
         local.entry.failure = failure;
     }
@@ -196,7 +192,24 @@ fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Conditio
         "restarting an instance, because the data directory has moved and its process still uses the old path"
     );
     runs::request_stop(&process);
+    stopping(process, entry)
+}
 
+/// The end of the grace period, if the instance's process has already been told to stop.
+fn stop_deadline(directory: &WorkDirectory) -> Option<Timestamp> {
+    let record = records::read_with(&directory.run(), StopRecord::read).ok()??;
+    Some(record.deadline)
+}
+
+/// The condition of a process whose records are unreadable: it is killed at once.
+fn kill_unclear(process: ProcessRecord) -> Condition {
+    let text = "could not read the records of the process: ending it";
+    Condition::Stopping { process, kill_at: Moment(0), reason: StopReason::Failed(failure(FailureCode::Exited, text)) }
+}
+
+/// The condition of a process that has been told to stop. Its shim observes the deadline, so the heart can allow a whole
+/// grace period before it steps in.
+fn stopping(process: ProcessRecord, entry: &Entry) -> Condition {
     Condition::Stopping {
         process,
         kill_at: Moment(0).after(entry.grace).after(KILL_MARGIN),
@@ -275,6 +288,10 @@ fn remove_strays(directories: &Directories, journal: &JournalContent) -> Result<
         if id.is_some_and(|id| journal.entries.contains_key(&id)) {
             continue;
         }
+        // The command of a cron has its own record, and `commands` follows it.
+        if id.is_some_and(|id| directories.command_record(id).exists()) {
+            continue;
+        }
 
         let directory = WorkDirectory::at(path.clone());
         if let Some(id) = id
@@ -332,7 +349,7 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// Ends what is left of a run. If that fails, logs it and returns false, because the heart must start anyway.
-fn end_run(run_directory: &Path, id: InstanceId) -> bool {
+pub(super) fn end_run(run_directory: &Path, id: InstanceId) -> bool {
     let ended = find_run(run_directory, id).and_then(|earlier_run| match earlier_run {
         EarlierRun::Alive(_) | EarlierRun::Unclear(_) => kill(run_directory, id),
         EarlierRun::Nothing | EarlierRun::Ended => Ok(()),
@@ -344,7 +361,7 @@ fn end_run(run_directory: &Path, id: InstanceId) -> bool {
     true
 }
 
-fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
+pub(super) fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
     let read = |source| Error::Read { path: run_directory.to_owned(), source };
     let started = Instant::now();
     loop {

@@ -19,10 +19,10 @@ mod transition;
 
 use std::collections::BTreeMap;
 
-use common::assignment::{AssignedInstance, BuildState, PackageReference};
+use common::assignment::{AssignedInstance, BuildState, DeadlineKill, PackageReference};
 use common::id::{ApplicationId, InstanceId, JobId};
 use common::instance::{Failure, FailureCode};
-use common::time::Span;
+use common::time::{Span, Timestamp};
 use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +38,9 @@ pub use transition::Event;
 /// How many ports to try if other processes listen on them.
 pub const PORT_TRIES: u8 = 3;
 
+/// How many kills at a deadline to remember: enough for a deployment, and little in each report.
+const DEADLINE_KILLS_MAX: usize = 20;
+
 /// All instances and builds of this node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Local {
@@ -49,6 +52,8 @@ pub struct Local {
     pub ports: Ports,
     /// Whether exclusive instances may run here.
     pub fence: Fence,
+    /// The instances that were last killed at the end of their grace period, including removed instances.
+    pub deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
 }
 
 /// Whether exclusive instances may run on this node.
@@ -71,6 +76,8 @@ pub struct LocalInstance {
     pub entry: Entry,
     /// The state of its process.
     pub condition: Condition,
+    /// The end of the grace period while its process is stopping, for the report.
+    pub stop_deadline: Option<Timestamp>,
     /// The running task, of which there is only one at a time.
     pub work: Option<Work>,
     /// After a failure, when it may be laid out or started again.
@@ -248,6 +255,7 @@ impl LocalInstance {
         Self {
             entry,
             condition: Condition::Idle,
+            stop_deadline: None,
             work: None,
             retry_at: None,
             retry_removal_at: None,

@@ -11,7 +11,6 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use common::size::ByteSize;
-use common::workspace::DEFAULT_WORKSPACE;
 use rustix::process::{Signal, setpriority_process};
 use rustix::thread::gettid;
 
@@ -160,14 +159,11 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
         );
     }
 
-    let RunOwner { name, workspace_stub } = &run.owner;
-    let workspace = match workspace_stub.as_str() {
-        DEFAULT_WORKSPACE => String::new(),
-        stub => format!(" --workspace {stub}"),
-    };
+    let name = &run.owner.name;
+    let argument = run.owner.argument();
     format!(
         "the machine ran out of memory, and `{name}` used the most of all applications ({size}): \
-         `pm set {name} limits.memory=256M{workspace}` sets a limit"
+         `pm set {argument} limits.memory=256M` sets a limit"
     )
 }
 
@@ -189,6 +185,8 @@ fn signal_group(group: &Group, signal: Signal) {
 
 #[cfg(test)]
 mod tests {
+    use common::workspace::DEFAULT_WORKSPACE;
+
     use super::*;
 
     fn run(name: &str, bytes: u64) -> RunMemory {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use common::assignment::{Assignment, BuildReport, InstanceReport, Usage};
+use common::assignment::{Assignment, BuildReport, DeadlineKill, InstanceReport, Usage};
 use common::id::{Generation, InstanceId};
-use common::instance::{InstanceGoal, InstanceState};
-use common::time::Span;
+use common::instance::{FailureCode, InstanceGoal, InstanceState};
+use common::time::{Span, Timestamp};
 
 use super::local::{Condition, Local, LocalInstance, StopReason, Work};
 use crate::process::kind::ProcessKind;
@@ -20,6 +20,8 @@ pub(crate) struct Snapshot {
     pub(crate) assignment: Generation,
     pub(crate) instances: Vec<InstanceReport>,
     pub(crate) builds: Vec<BuildReport>,
+    pub(crate) stop_deadlines: BTreeMap<InstanceId, Timestamp>,
+    pub(crate) deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
 }
 
 impl Snapshot {
@@ -50,6 +52,12 @@ impl Snapshot {
                     tools: build.tools.clone(),
                 })
                 .collect(),
+            stop_deadlines: local
+                .instances
+                .iter()
+                .filter_map(|(id, instance)| Some((*id, instance.stop_deadline?)))
+                .collect(),
+            deadline_kills: local.deadline_kills.clone(),
         }
     }
 }
@@ -59,6 +67,8 @@ fn instance_report(id: InstanceId, instance: &LocalInstance, goal: Option<Instan
     let failure = match state {
         // Users still want to know why an instance failed while it is being removed.
         InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => instance.failure(),
+        // A process that keeps crashing spends much of its time starting. A port that was taken is not its fault.
+        InstanceState::Starting => instance.failure().filter(|failure| failure.code != FailureCode::PortTaken),
         InstanceState::Running => instance.entry.last_failure.as_ref(),
         _ => None,
     };

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use common::assignment::{AssignedInstance, Assignment};
 use common::id::{InstanceId, JobId};
 use common::time::Span;
+use node::tls::wall_clock;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -198,6 +199,7 @@ impl MainLoop {
             Event::Removed { .. } => self.housekeeping.plan(now),
             Event::Passed { .. }
             | Event::Succeeded { .. }
+            | Event::KilledAtDeadline { .. }
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }
             | Event::DiskLimitExceeded { .. }
@@ -288,11 +290,7 @@ impl MainLoop {
                     cancelled.cancel();
                 }
             }
-            HeartAction::Stop(id) => {
-                let kill_at = plan::kill_at(assignment, &self.local, id, now);
-                self.local.begin_stop(id, kill_at);
-                self.stop(id);
-            }
+            HeartAction::Stop(id) => self.stop(id, assignment, now),
             HeartAction::Kill(id) => {
                 let retry_at = now.after(super::local::KILL_MARGIN);
                 self.local.begin_stop(id, retry_at);
@@ -363,7 +361,12 @@ impl MainLoop {
         self.local.instances.get(&id).and_then(|instance| instance.condition.process())
     }
 
-    fn stop(&self, id: InstanceId) {
+    fn stop(&mut self, id: InstanceId, assignment: &Assignment, now: Moment) {
+        let kill_at = plan::kill_at(assignment, &self.local, id, now);
+        let grace = self.local.instances.get(&id).map_or(Span(0), |instance| instance.entry.grace);
+        self.local.begin_stop(id, kill_at);
+        self.local.record_stop_deadline(id, wall_clock().after(grace.min(kill_at.since(now))));
+
         if let Some(process) = self.process(id) {
             self.executor.stopping().insert(id);
             runs::request_stop(process);

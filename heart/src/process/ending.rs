@@ -6,13 +6,14 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use common::assignment::DeadlineKill;
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 
 use super::last_output;
 use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
-use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log};
+use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, Specification, StoredSpecification, diagnosis, log};
 use crate::machine::directories::{Directories, WorkDirectory, run_directories};
 use crate::records;
 use crate::sandbox::{LimitEvents, Sandbox};
@@ -52,6 +53,8 @@ pub(crate) struct End {
     at: Timestamp,
     /// True if it was asked to end.
     pub(crate) stop_requested: bool,
+    /// The kill at the end of its grace period, if there was one and users can change the grace period.
+    pub(crate) deadline_kill: Option<DeadlineKill>,
     /// True if it exited with code 0 by itself.
     pub(crate) has_succeeded: bool,
     /// True if the shim ended the run because no pacemaker had responded for too long.
@@ -84,7 +87,15 @@ impl End {
         if let Some(duration) = record.and_then(|record| uptime(run_directory, record.at)) {
             description.push_str(&format!(" after {}", duration.rounded()));
         }
-        if stop_requested {
+        let mut deadline_kill = None;
+        if let Some(record) = record
+            && let Some(StoredSpecification { specification, .. }) = &stored
+            && record.exceeded_grace
+        {
+            let kill = DeadlineKill { at: record.at, grace: specification.grace };
+            description.push_str(&describe_deadline_kill(kill, &record.ending, specification));
+            deadline_kill = (!specification.is_managed_server()).then_some(kill);
+        } else if stop_requested {
             description.push_str(", as requested");
         } else {
             if output_tail.is_empty() && stored.is_some() {
@@ -105,6 +116,7 @@ impl End {
             output_tail,
             at: record.map_or_else(wall_clock, |record| record.at),
             stop_requested,
+            deadline_kill,
             has_succeeded: !stop_requested && record.is_some_and(|record| record.ending == Ending::Exited { code: 0 }),
             was_cut_off: record.is_some_and(|record| record.cut_off),
             was_lost: record.is_none(),
@@ -195,6 +207,24 @@ pub(crate) fn describe(ending: Option<&Ending>) -> String {
         },
         Some(Ending::LaunchFailed { message }) => format!("could not be started: {message}"),
         None => "was lost: its shim was killed".to_owned(),
+    }
+}
+
+/// Continues the description of a run that exceeded its grace period, with the remedy.
+fn describe_deadline_kill(kill: DeadlineKill, ending: &Ending, specification: &Specification) -> String {
+    let grace = kill.grace;
+    let reason = match ending {
+        Ending::Signalled { signal: libc::SIGKILL } => {
+            format!(", because it did not stop within its grace period of {grace}")
+        }
+        _ => format!(", but its grace period of {grace} ran out, so its remaining child processes were ended"),
+    };
+
+    match (specification.owner(), specification.environment.get("PM_INSTANCE_TYPE")) {
+        (Some(owner), Some(instance_type)) if !specification.is_managed_server() => {
+            format!("{reason}: {}", kill.advice(&owner.argument(), instance_type))
+        }
+        _ => reason,
     }
 }
 

@@ -14,10 +14,10 @@
 //! To read how an application starts, read `spawner`, `server`, `supervise::run`, `launch` and
 //! [`sandbox`](crate::sandbox), in this order.
 //!
-//! SIGTERM to the shim ([`request_stop`]) starts the stop: the application's process group gets the stop signal, and
-//! after the grace period, the whole tree gets SIGKILL, including processes that left the session. If a shim is
-//! killed, the kernel also kills the main process: without its shim, an application would run unsupervised, and fail
-//! at its next output anyway. [`kill_tree`] then removes what the main process left behind.
+//! SIGTERM to the shim ([`request_stop`]) starts the stop: the application gets the stop signal (`stop` says which
+//! processes, and when), and after the grace period, the whole tree gets SIGKILL. If a shim is killed, the kernel also
+//! kills the main process: without its shim, an application would run unsupervised, and fail at its next output
+//! anyway. [`kill_tree`] then removes what the main process left behind.
 //!
 //! The shim of an exclusive instance also stops the instance when its [`Lease`] expires.
 //!
@@ -47,6 +47,7 @@ mod server;
 mod spawner;
 mod specification;
 mod start_request;
+mod stop;
 mod streams;
 mod supervise;
 mod title;
@@ -65,6 +66,7 @@ pub(crate) use frozen::FrozenProcesses;
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
 pub use orphans::{cancel, kill_tree, kill_tree_of};
+pub(crate) use record::StopRecord;
 pub use record::{Ending, ExitRecord, ProcessRecord, Started};
 pub use secrets::Secrets;
 pub use spawner::{SpawnError, Spawner};
@@ -99,7 +101,7 @@ pub fn main() -> ExitCode {
 /// Asks a shim to stop its application. Returns immediately.
 ///
 /// The shim sends the stop signal, waits for the grace period, kills the whole tree, writes `exit.json` and exits:
-/// wait for its pidfd. If the shim has already exited, this succeeds.
+/// wait for its pidfd. A repeated request changes nothing. If the shim has already exited, this succeeds.
 ///
 /// # Errors
 /// If the shim cannot be signalled.

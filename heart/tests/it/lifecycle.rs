@@ -268,6 +268,32 @@ async fn a_process_that_ignores_the_stop_signal_is_killed_after_the_grace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn kill_at_the_deadline_is_logged_with_a_remedy_and_reported_after_the_removal() {
+    let node = Node::started().await;
+    let mut worker = node.worker(1, "trap '' TERM; echo up; exec sleep 1000");
+    worker.stop.grace = Span(200);
+    let advice = format!("`pm set hello --workspace test --type {} stop.grace=5m`", worker.instance_type);
+    let log = || {
+        let chunk = heart::process::shim::log::read(&node.instance_directory(1).join("log"), 0, 1 << 20);
+        chunk.map(|chunk| String::from_utf8_lossy(&chunk.bytes).into_owned()).unwrap_or_default()
+    };
+    node.pacemaker.assign_instances(vec![worker.clone()]);
+    eventually("the trap is set", || log().contains("up").then_some(()), log).await;
+
+    worker.goal = InstanceGoal::Registered;
+    node.pacemaker.assign_instances(vec![worker]);
+    node.wait_for_state(1, InstanceState::Stopped).await;
+    let output = log();
+    node.pacemaker.assign_instances(Vec::new());
+    node.wait_removed(1).await;
+
+    assert!(output.contains(&format!("did not stop within its grace period of 200ms: {advice}")), "{output}");
+    let report = node.pacemaker.memory().report.clone();
+    assert_eq!(report.deadline_kills[&InstanceId(1)].grace, Span(200));
+    assert!(report.stop_deadlines.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_manifests_stop_signal_is_sent() {
     let node = Node::started().await;
     let script = "trap 'echo hangup > ../signal; exit 0' HUP; echo up; while :; do sleep 0.01; done";

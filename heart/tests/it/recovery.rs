@@ -325,6 +325,43 @@ async fn an_instance_that_was_being_stopped_stays_stopped() {
     assert_eq!((stopped.failure, stopped.restarts), (None, 0));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_heart_lets_a_worker_finish_without_a_second_signal() {
+    let mut node = Node::new().await;
+    node.start_process(None);
+    let script = "trap 'echo signal >> ../events' TERM; echo up > ../events
+        until [ -e ../finish ]; do sleep 0.01; done; echo finished >> ../events";
+    let mut worker = node.worker(1, script);
+    worker.stop.grace = Span::seconds(3600);
+    let directory = node.instance_directory(1);
+    let events = || fs::read_to_string(directory.join("events")).unwrap_or_default();
+    node.pacemaker.assign_instances(vec![worker.clone()]);
+    eventually("the trap is set", || (events() == "up\n").then_some(()), events).await;
+
+    worker.goal = InstanceGoal::Registered;
+    node.pacemaker.assign_instances(vec![worker]);
+    let stopping = node.wait_for_state(1, InstanceState::Stopping).await;
+    let before = node.pacemaker.memory().report.clone();
+    eventually("the signal has arrived", || (events() == "up\nsignal\n").then_some(()), events).await;
+    eventually("the stop is recorded", || directory.join("run/stop.json").exists().then_some(()), String::new).await;
+    node.kill();
+    node.start_process(None);
+
+    let reported_deadline = || {
+        let report = node.pacemaker.memory().report.clone();
+        let deadline = report.stop_deadlines.get(&InstanceId(1)).copied()?;
+        (report.incarnation != before.incarnation).then_some(deadline)
+    };
+    let deadline = eventually("the next heart reports the deadline", reported_deadline, String::new).await;
+    assert!(deadline >= before.stop_deadlines[&InstanceId(1)]);
+    assert_eq!(node.pacemaker.instance(InstanceId(1)).unwrap().pid, stopping.pid);
+
+    fs::write(directory.join("finish"), "").unwrap();
+    node.wait_for_state(1, InstanceState::Stopped).await;
+    assert_eq!(events(), "up\nsignal\nfinished\n");
+    assert!(node.pacemaker.memory().report.deadline_kills.is_empty());
+}
+
 /// The processes whose working directory is `directory`.
 fn processes_in(directory: &std::path::Path) -> Vec<u32> {
     let mut pids: Vec<u32> = fs::read_dir("/proc")

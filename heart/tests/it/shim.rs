@@ -18,6 +18,7 @@ use world::{
 
 pub(crate) use world::shim_program;
 
+mod stop;
 mod world;
 
 const INSTANCE: InstanceId = InstanceId(42);

@@ -261,6 +261,9 @@ impl Supervision {
         if end.has_succeeded {
             executor.send_event(Event::Succeeded { instance: self.instance, run: self.run }).await;
         }
+        if let Some(kill) = end.deadline_kill {
+            executor.send_event(Event::KilledAtDeadline { instance: self.instance, kill }).await;
+        }
 
         // This must finish before anything restarts, because the log has one writer at a time.
         drop(host::spawn_blocking(move || end.append_to_log(&message)).await);

@@ -1,14 +1,14 @@
 //! How events change the state of this node. Pure: the time is an argument.
 
 use common::application::image::RestartPolicy;
-use common::assignment::{AssignedInstance, Assignment, BuildState};
+use common::assignment::{AssignedInstance, Assignment, BuildState, DeadlineKill};
 use common::id::{InstanceId, JobId};
 use common::instance::{Failure, FailureCode, InstanceGoal};
-use common::time::Span;
+use common::time::{Span, Timestamp};
 use common::toolchain::ToolSpec;
 
 use super::{
-    Condition, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, STABLE_AFTER, StopReason, Work,
+    Condition, DEADLINE_KILLS_MAX, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, STABLE_AFTER, StopReason, Work,
     delay_before_restart,
 };
 use crate::failure::failure;
@@ -93,6 +93,13 @@ pub enum Event {
         instance: InstanceId,
         /// The number of the run.
         run: u64,
+    },
+    /// A process was killed at the end of its grace period. [`Event::Ended`] follows.
+    KilledAtDeadline {
+        /// The instance.
+        instance: InstanceId,
+        /// The time of the kill, and the grace period.
+        kill: DeadlineKill,
     },
     /// All processes of a run have ended.
     Ended {
@@ -191,6 +198,7 @@ impl Local {
             Event::Succeeded { instance, run } => {
                 self.update_run(instance, run, |local| local.entry.has_succeeded = true);
             }
+            Event::KilledAtDeadline { instance, kill } => self.on_killed_at_deadline(instance, kill),
             Event::Removed { instance, is_gone } => self.on_removed(instance, is_gone, now),
             Event::ToolChosen { job, tool } => {
                 if let Some(build) = self.builds.get_mut(&job) {
@@ -259,6 +267,11 @@ impl Local {
                 Condition::Stopping { process, reason, .. } => Condition::Stopping { process, kill_at, reason },
             };
         });
+    }
+
+    /// Records when the grace period of a stopping process ends.
+    pub fn record_stop_deadline(&mut self, instance: InstanceId, deadline: Timestamp) {
+        self.update(instance, |local| local.stop_deadline = Some(deadline));
     }
 
     /// Records that an instance's task has been canceled.
@@ -332,6 +345,15 @@ impl Local {
 
         if let Some(port) = local.on_ended(failure, now) {
             self.ports.release(port);
+        }
+    }
+
+    fn on_killed_at_deadline(&mut self, instance: InstanceId, kill: DeadlineKill) {
+        self.deadline_kills.insert(instance, kill);
+        if self.deadline_kills.len() > DEADLINE_KILLS_MAX
+            && let Some(oldest) = self.deadline_kills.iter().min_by_key(|(_, kill)| kill.at).map(|(id, _)| *id)
+        {
+            self.deadline_kills.remove(&oldest);
         }
     }
 
@@ -489,6 +511,7 @@ impl LocalInstance {
             self.entry.restarts = 0;
         }
         self.reset_if_over_quota();
+        self.stop_deadline = None;
 
         let failure = match std::mem::replace(&mut self.condition, Condition::Idle) {
             Condition::Stopping { reason: StopReason::NotWanted, .. } => {

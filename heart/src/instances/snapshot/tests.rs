@@ -85,6 +85,17 @@ fn port_conflict_is_reported_only_after_the_last_try() {
 }
 
 #[test]
+fn crash_is_still_reported_while_the_process_starts_again() {
+    let mut instance = in_condition(Condition::Starting(samples::process(7)));
+    instance.entry.failure = Some(failed(FailureCode::Exited));
+
+    let report = instance_report(InstanceId(1), &instance, RUNNING);
+
+    assert_eq!(report.state, InstanceState::Starting);
+    assert_eq!(report.failure, Some(failed(FailureCode::Exited)));
+}
+
+#[test]
 fn failure_is_reported_while_waiting_to_retry() {
     let mut instance = in_condition(Condition::Idle);
     instance.entry.failure = Some(failed(FailureCode::Exited));

@@ -7,8 +7,8 @@
 //! Images expect to be process 1 themselves, and some init programs refuse anything else. Their keeper stays outside,
 //! and kills that process when the shim ends.
 
+use std::io;
 use std::os::fd::OwnedFd;
-use std::{fs, io};
 
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{
@@ -16,11 +16,7 @@ use rustix::process::{
 };
 
 use super::fork::{self, ForkSide};
-use crate::machine::processes::children;
 use crate::sandbox::Sandbox;
-
-/// The kernel function of `sigwait`, which unblocks the signals that it waits for.
-const SIGNAL_WAIT: &str = "sigtimedwait";
 
 /// The keeper of a PID namespace.
 #[derive(Debug)]
@@ -88,34 +84,4 @@ fn wait_for_close(end: &OwnedFd) -> io::Result<()> {
         pidfd_send_signal(first, Signal::KILL)?;
     }
     Ok(())
-}
-
-/// True if a process 1 would never notice a signal that ends any other process. The kernel drops the signals for which
-/// a process 1 has no handler.
-pub(super) fn ignores_signal(pid: u32, signal: Signal) -> bool {
-    let status = read_proc(pid, "status");
-    let call = read_proc(pid, "wchan");
-    let is_waiting = call.contains(SIGNAL_WAIT) || call == "0";
-    let is_alone = !is_waiting && status.contains("\nThreads:\t1\n") && children(pid).is_empty();
-    let is_unset = |field| has_signal(&status, field, signal) == Some(false);
-    is_alone && ["SigCgt:", "SigBlk:", "SigIgn:"].into_iter().all(is_unset)
-}
-
-/// True if process 1 of an image deals with a signal. Then only it gets the signal, as in Docker: an init such as s6
-/// stops its children in order, and cannot if they have the signal too.
-pub(super) fn handles_signal(pid: u32, signal: Signal) -> bool {
-    let status = read_proc(pid, "status");
-    let is_set = |field| has_signal(&status, field, signal) == Some(true);
-    ["SigCgt:", "SigBlk:"].into_iter().any(is_set) || read_proc(pid, "wchan").contains(SIGNAL_WAIT)
-}
-
-/// A file of a process in `/proc`; empty if the process is gone.
-fn read_proc(pid: u32, name: &str) -> String {
-    fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default()
-}
-
-/// Whether a mask in the status of a process has a signal; none if the process is gone.
-fn has_signal(status: &str, field: &str, signal: Signal) -> Option<bool> {
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok())?;
-    Some(mask >> (signal.as_raw() - 1) & 1 == 1)
 }

@@ -1,6 +1,7 @@
-//! The records that a shim writes to disk: its processes (`process.json`) and how the run ended (`exit.json`).
+//! The records that a shim writes to disk: its processes (`process.json`), a stop in progress (`stop.json`), and how
+//! the run ended (`exit.json`).
 //!
-//! Both are written under a temporary name and renamed, so a reader sees a whole record or none. They are not flushed:
+//! All are written under a temporary name and renamed, so a reader sees a whole record or none. They are not flushed:
 //! after a power cut, the boot ID shows that these processes are no longer running.
 
 use std::path::Path;
@@ -16,6 +17,7 @@ use crate::machine::processes::ProcessIdentity;
 use crate::sandbox::LimitEvents;
 
 const PROCESS_FILE: &str = "process.json";
+const STOP_FILE: &str = "stop.json";
 const EXIT_FILE: &str = "exit.json";
 
 /// The processes of a run, written once the application has been executed.
@@ -43,6 +45,13 @@ pub enum Started {
     },
 }
 
+/// A stop that was requested, written when the grace period starts. Shims of earlier releases do not write it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StopRecord {
+    /// The end of the grace period, by the machine's clock.
+    pub(crate) deadline: Timestamp,
+}
+
 /// How a run ended, written when all processes of the application have ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitRecord {
@@ -54,6 +63,9 @@ pub struct ExitRecord {
     /// True if a stop had been requested before the main process ended.
     #[serde(default)]
     pub stop_requested: bool,
+    /// True if the grace period of a requested stop was too short: the shim ended processes that were still working.
+    #[serde(default)]
+    pub exceeded_grace: bool,
     /// True if the shim stopped an exclusive instance because its lease had expired.
     #[serde(default)]
     pub cut_off: bool,
@@ -114,6 +126,18 @@ impl ProcessRecord {
     }
 }
 
+impl StopRecord {
+    /// Reads the record of a run; `None` if no stop was requested.
+    pub(crate) fn read(run_directory: &Path) -> io::Result<Option<Self>> {
+        read(&run_directory.join(STOP_FILE))
+    }
+
+    /// Writes the record.
+    pub(crate) fn write(&self, run_directory: &Path) -> io::Result<()> {
+        write(self, run_directory, STOP_FILE)
+    }
+}
+
 impl ExitRecord {
     /// Reads the record of a run; `None` if it has not ended, or if its shim was killed.
     ///
@@ -132,6 +156,7 @@ impl ExitRecord {
 /// Removes the records of an earlier run.
 pub(crate) fn remove_all(run_directory: &Path) -> io::Result<()> {
     remove_file_if_present(&run_directory.join(PROCESS_FILE))?;
+    remove_file_if_present(&run_directory.join(STOP_FILE))?;
     remove_file_if_present(&run_directory.join(EXIT_FILE))
 }
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use common::application::StopSignal;
 use common::id::InstanceId;
 use common::time::Span;
+use common::workspace::DEFAULT_WORKSPACE;
 use host::{create_private, remove_file_if_present};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +48,7 @@ pub struct Specification {
     /// The application's input and output, if they do not go to a log.
     #[serde(skip)]
     pub streams: Option<Streams>,
-    /// Sent to the application's process group when a stop is requested.
+    /// Sent to the application when a stop is requested.
     pub stop_signal: StopSignal,
     /// The time between the stop signal and SIGKILL for the whole tree.
     pub grace: Span,
@@ -79,6 +80,16 @@ pub(crate) struct StoredSpecification {
 pub(crate) struct RunOwner {
     pub(crate) workspace_stub: String,
     pub(crate) name: String,
+}
+
+impl RunOwner {
+    /// The application as an argument of `pm`: with its workspace, unless that is the default workspace.
+    pub(crate) fn argument(&self) -> String {
+        match self.workspace_stub.as_str() {
+            DEFAULT_WORKSPACE => self.name.clone(),
+            workspace => format!("{} --workspace {workspace}", self.name),
+        }
+    }
 }
 
 impl Specification {

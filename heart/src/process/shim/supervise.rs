@@ -14,22 +14,20 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::init::{self, InitProcess};
+use super::init::InitProcess;
 use super::launch::{LaunchedProcess, launch};
 use super::lease::LeaseWatcher;
 use super::log::{Step, Writer};
-use super::record::{Ending, ExitRecord, ProcessRecord, Started};
+use super::record::{Ending, ExitRecord, ProcessRecord, Started, StopRecord};
 use super::specification::{Specification, StoredSpecification, is_cancelled};
 use super::start_request::LaunchRequest;
+use super::stop::{self, Stop};
 use super::streams::Streams;
 use super::{prepare, tree};
-use crate::sandbox::{LimitEvents, Sandbox};
+use crate::sandbox::LimitEvents;
 
 /// The delay after a failed write of output or of the record.
 const DISK_RETRY: Duration = Duration::from_secs(1);
-
-/// How often to check during a stop whether the main process's children have ended too.
-const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The life of a shim: starts the application of a run, and supervises it until all its processes have ended. Writes
 /// the result of the start to `response_pipe`.
@@ -74,8 +72,8 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pi
     }
 
     let lost_bytes = supervision.drain_output();
-    let ending = supervision.ending.take().unwrap_or(ending);
-    let mut record = exit_record(ending, supervision.deadline.is_some(), lost_bytes);
+    let mut record = exit_record(supervision.final_ending(ending), supervision.stop.is_some(), lost_bytes);
+    record.exceeded_grace = supervision.has_exceeded_grace();
     record.cut_off = supervision.is_cut_off;
     record.refused = supervision.refused;
     record.write(run_directory)
@@ -114,8 +112,10 @@ struct Supervision<'a> {
     ending: Option<Ending>,
     /// True while this process has children.
     has_children: bool,
-    /// The end of the grace period, once a stop has been requested.
-    deadline: Option<Instant>,
+    /// The stop, once it has been requested or the lease has expired.
+    stop: Option<Stop>,
+    /// True if processes were still running at the end of the grace period.
+    is_overdue: bool,
     /// When to try again after a failed write.
     disk_retry: Option<Instant>,
     /// The valid lease of an exclusive instance.
@@ -150,7 +150,8 @@ impl<'a> Supervision<'a> {
             signals,
             ending: None,
             has_children: true,
-            deadline: None,
+            stop: None,
+            is_overdue: false,
             disk_retry: None,
             lease,
             is_cut_off: false,
@@ -183,22 +184,44 @@ impl<'a> Supervision<'a> {
             if self.is_cancelled {
                 return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
-            if let Some(ending) = &self.ending {
-                let is_group_stopping = self.deadline.is_some() && self.is_group_alive();
-                if !is_group_stopping {
-                    return ending.clone();
-                }
+            if let Some(stop) = &mut self.stop {
+                stop.advance();
             }
-            if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+
+            if let Some(ending) = &self.ending
+                && !self.are_others_stopping()
+            {
+                return ending.clone();
+            }
+            if self.stop.as_ref().is_some_and(|stop| stop.deadline() <= Instant::now()) {
+                self.is_overdue = true;
                 return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
             self.handle_events();
         }
     }
 
-    /// During a stop, other processes in the main process's group may use the rest of the grace period.
-    fn is_group_alive(&self) -> bool {
-        self.has_children && rustix::process::test_kill_process_group(self.application).is_ok()
+    /// During a stop, the rest of the grace period is for the programs that handle the signal, and for the other
+    /// processes in the main process's group.
+    fn are_others_stopping(&self) -> bool {
+        let Some(stop) = &self.stop else { return false };
+        stop.is_finishing() || (self.has_children && rustix::process::test_kill_process_group(self.application).is_ok())
+    }
+
+    /// How the main process ended; `expected` if it has not been reaped.
+    fn final_ending(&self, expected: Ending) -> Ending {
+        // The kill only stood in for the stop signal, which would have ended any other process.
+        if self.stop.as_ref().is_some_and(|stop| stop.has_killed_init) {
+            return Ending::Signalled { signal: stop_signal(self.specification.stop_signal).as_raw() };
+        }
+        self.ending.clone().unwrap_or(expected)
+    }
+
+    /// True if work was interrupted that a longer grace period would have let continue.
+    fn has_exceeded_grace(&self) -> bool {
+        let Some(stop) = &self.stop else { return false };
+        let has_grace = self.specification.stop_signal != StopSignal::Kill && self.specification.grace.0 > 0;
+        has_grace && !self.is_cut_off && (self.is_overdue || stop.has_interrupted_work)
     }
 
     /// Waits for the next event, and handles it.
@@ -214,10 +237,8 @@ impl<'a> Supervision<'a> {
             }
         }
 
-        // In a sandbox, the keeper reaps orphans, so this process is not notified when they end.
-        let has_only_orphans = self.init_process.is_some() && self.ending.is_some();
-        let next_poll = has_only_orphans.then(|| now + ORPHAN_POLL_INTERVAL);
-        let timeout = [self.deadline, self.disk_retry, next_poll]
+        let next_poll = self.stop.as_ref().map(|stop| stop.deadline().min(now + stop::POLL_INTERVAL));
+        let timeout = [self.disk_retry, next_poll]
             .into_iter()
             .flatten()
             .min()
@@ -251,33 +272,19 @@ impl<'a> Supervision<'a> {
 
     fn handle_signals(&mut self) {
         while let Ok(Some(signal)) = self.signals.read_signal() {
-            if signal.ssi_signo == libc::SIGTERM.unsigned_abs() && self.deadline.is_none() {
-                self.begin_stop();
+            if signal.ssi_signo == libc::SIGTERM.unsigned_abs() && self.stop.is_none() {
+                self.begin_stop().advance();
+                let record = StopRecord { deadline: wall_clock().after(self.specification.grace) };
+                // Without the record, the next heart asks for the stop again, which changes nothing.
+                record.write(&self.request.run_directory).ok();
             }
         }
     }
 
-    fn begin_stop(&mut self) {
-        let specification = &self.specification;
-        let signal = stop_signal(specification.stop_signal);
-        let is_init = specification.sandbox.as_ref().is_some_and(Sandbox::runs_init);
-        let ignores_signal = || is_init && init::ignores_signal(self.record.application.pid, signal);
-        let grace =
-            if signal == Signal::KILL || ignores_signal() { Duration::ZERO } else { specification.grace.duration() };
-        self.deadline = Some(Instant::now() + grace);
-
-        // Signal the group only while the main process has not been reaped, because its number cannot be reused until
-        // then.
-        if self.ending.is_some() {
-            return;
-        }
-
-        // If the signal cannot be sent, the processes are still killed at the deadline.
-        if is_init && init::handles_signal(self.record.application.pid, signal) {
-            rustix::process::kill_process(self.application, signal).ok();
-        } else {
-            rustix::process::kill_process_group(self.application, signal).ok();
-        }
+    /// Starts the stop, unless it is already in progress.
+    fn begin_stop(&mut self) -> &mut Stop {
+        let signal = stop_signal(self.specification.stop_signal);
+        self.stop.get_or_insert_with(|| Stop::begin(&self.specification, &self.record.application, signal))
     }
 
     /// Unless the lease has been extended, stops the application within the lease's grace period.
@@ -290,11 +297,7 @@ impl<'a> Supervision<'a> {
         let limit = Instant::now() + lease.grace_left();
         self.lease = None;
         self.is_cut_off = true;
-        if self.deadline.is_none() {
-            self.begin_stop();
-        }
-        // A stop that is already in progress may have a longer grace period, which does not apply here.
-        self.deadline = self.deadline.map(|deadline| deadline.min(limit));
+        self.begin_stop().shorten(limit);
     }
 
     fn handle_output(&mut self) {
@@ -379,6 +382,7 @@ fn exit_record(ending: Ending, stop_requested: bool, output_lost: u64) -> ExitRe
         ending,
         at: wall_clock(),
         stop_requested,
+        exceeded_grace: false,
         cut_off: false,
         refused: LimitEvents::default(),
         output_lost,

@@ -132,6 +132,26 @@ async fn only_an_init_that_handles_the_stop_signal_gets_it() -> Result<()> {
     .await
 }
 
+#[tokio::test]
+async fn shell_as_process_1_does_not_end_an_image_while_its_worker_finishes() -> Result<()> {
+    let (dev, _registry) = cluster().await?;
+    // The server in the foreground ends at once, and the worker needs a second.
+    let script = r#"sh -c 'trap "sleep 1; echo task finished; exit" TERM; while :; do sleep 0.1; done' &
+        sh -c 'trap exit TERM; httpd -f -p 8000 & wait'
+        echo next command"#;
+    deploy(&dev, "wrapped", &[("Dockerfile", INIT), ("init", script)]).await?.success()?;
+
+    pm(&dev, "stop wrapped").await?;
+
+    let log = eventually("the end is logged", async || {
+        pm(&dev, "logs wrapped").await.ok().filter(|log| log.contains("the process "))
+    })
+    .await?;
+    assert_has(&log, &["task finished", ", as requested"]);
+    assert!(!log.contains("next command"), "{log}");
+    Ok(())
+}
+
 /// D5, D8
 #[tokio::test]
 async fn dockerfile_of_a_language_is_built_and_its_new_database_is_kept() -> Result<()> {
