@@ -207,8 +207,8 @@ fn kill_unclear(process: ProcessRecord) -> Condition {
     Condition::Stopping { process, kill_at: Moment(0), reason: StopReason::Failed(failure(FailureCode::Exited, text)) }
 }
 
-/// The condition of a process that has been told to stop. Its shim observes the deadline, so the heart can allow a whole
-/// grace period before it steps in.
+/// The condition of a process that has been told to stop. Its shim observes the deadline, so the heart can allow a
+/// whole grace period before it steps in.
 fn stopping(process: ProcessRecord, entry: &Entry) -> Condition {
     Condition::Stopping {
         process,
