@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::api::runs::RunEnd;
 use crate::application::image::ImageSpec;
 use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
 use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
@@ -33,7 +34,7 @@ pub const FENCE_GRACE: Span = Span::seconds(1);
 
 /// What a node should run: always the complete list, never a difference.
 ///
-/// Instances and builds that the heart has but the assignment lacks are stopped and removed.
+/// Instances, builds and commands that the heart has but the assignment lacks are stopped and removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Assignment {
     /// The cluster's ID; empty if the pacemaker does not send it.
@@ -54,6 +55,9 @@ pub struct Assignment {
     pub instances: Vec<AssignedInstance>,
     /// The builds, sorted by job.
     pub builds: Vec<AssignedBuild>,
+    /// The commands of crons, sorted by run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<AssignedCommand>,
     /// Recently deleted applications. The node deletes their logs too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted_applications: Vec<ApplicationId>,
@@ -69,6 +73,18 @@ pub struct Assignment {
     /// The limits of confined networks; none until an administrator has decided on isolation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boundary: Option<Boundary>,
+}
+
+impl Assignment {
+    /// The instances, followed by the instances in which the commands of crons run.
+    pub fn all_instances(&self) -> impl Iterator<Item = &AssignedInstance> {
+        self.instances.iter().chain(self.commands.iter().map(|command| &command.instance))
+    }
+
+    /// Like [`all_instances`](Self::all_instances), for changing them.
+    pub fn all_instances_mut(&mut self) -> impl Iterator<Item = &mut AssignedInstance> {
+        self.instances.iter_mut().chain(self.commands.iter_mut().map(|command| &mut command.instance))
+    }
 }
 
 /// Precedes the number of deletions in the name of a directory. Service names cannot contain it.
@@ -328,6 +344,27 @@ pub struct AssignedRun {
     pub limits: Limits,
 }
 
+/// The command of a cron. It runs at most once, and continues while the agent restarts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AssignedCommand {
+    /// The instance that exists only for this command. Its log has the output.
+    pub instance: AssignedInstance,
+    /// The program and its arguments.
+    pub arguments: Vec<String>,
+    /// The time after which the heart stops the command, including the preparation of its instance.
+    pub timeout: Span,
+}
+
+/// How an [`AssignedCommand`] ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CommandEnd {
+    /// It exited, could not start, or was interrupted.
+    Ended(RunEnd),
+    /// The heart stopped it after its timeout.
+    TimedOut,
+}
+
 /// What a node is running: heartbeat, acknowledgment and observation in one message.
 ///
 /// Each role of the node posts its own report, every [`REPORT_INTERVAL`] and immediately after any change.
@@ -362,6 +399,9 @@ pub struct HeartReport {
     pub instances: Vec<InstanceReport>,
     /// Every build that the heart has, running or finished.
     pub builds: Vec<BuildReport>,
+    /// The assigned commands that have ended, by instance.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub commands: BTreeMap<InstanceId, CommandEnd>,
     /// The free resources of the machine.
     pub load: Load,
     /// How applications are isolated; none if the heart does not report it.
@@ -468,8 +508,8 @@ pub struct InstanceReport {
     /// How many times the heart has restarted the instance since it last ran properly.
     #[serde(default)]
     pub restarts: u32,
-    /// Why it failed, if the state is [`InstanceState::Failed`]. For an instance that is running again, why it was
-    /// restarted.
+    /// Why it failed, if the state is [`InstanceState::Failed`]. For an instance that is starting or running again,
+    /// why it was restarted.
     #[serde(default)]
     pub failure: Option<Failure>,
     /// The failing response of its health path. It is running, but requests should go to other instances.

@@ -2,6 +2,7 @@
 
 pub(crate) mod adopt;
 pub(crate) mod attended;
+pub(crate) mod commands;
 pub(crate) mod disk;
 pub(crate) mod execute;
 pub(crate) mod freeze;

@@ -27,6 +27,7 @@ use crate::cluster::stored_assignment;
 use crate::config::{self, Config};
 use crate::crash_point::Crash;
 use crate::http;
+use crate::instances::commands::Commands;
 use crate::instances::disk::DiskGuard;
 use crate::instances::execute::{Executor, Stage, Supervision};
 use crate::instances::keep_lease::LeaseKeeper;
@@ -226,6 +227,7 @@ impl Observations {
             newer_tools: crate::toolchains::watch_updates(executor, self.assignments.clone()),
             system: crate::machine::updates::watch_system(),
             log_drains: watch::Sender::default(),
+            commands: watch::Sender::default(),
         }
     }
 
@@ -308,7 +310,16 @@ impl Tasks {
             snapshot: self.reporter.snapshot.clone(),
         };
 
+        let commands = Commands {
+            executor: self.executor.clone(),
+            assignments: assignments(),
+            boot_id: self.main_loop.boot_id.clone(),
+            pause: self.main_loop.pause.clone(),
+            ended: self.reporter.commands.clone(),
+        };
+
         let mut tasks = JoinSet::from_iter([
+            boxed(commands.run()),
             boxed(keeper.follow(stop())),
             boxed(LogDrains::new(directories(), assignments(), drain_reports).run(stop())),
             boxed(self.follower.run()),

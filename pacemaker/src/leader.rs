@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::assignment::Report;
+use common::assignment::{HeartReport, REPORT_INTERVAL, Report};
 use common::id::NodeId;
 use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
@@ -67,6 +67,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a follower tries to get the reports from the leader. It is short, because a person is waiting.
 const NODE_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A heart whose last report is older than this has missed three, and may be dead.
+const FRESH_FOR: Span = Span(3 * REPORT_INTERVAL.0);
+
 /// A cloneable handle to the leader's loop, which runs here or on the pacemaker that leads.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
@@ -94,6 +97,8 @@ enum Message {
     Report(Box<Report>),
     /// A request for a copy of all reports.
     NodeReports(oneshot::Sender<NodeReports>),
+    /// A request for a copy of one heart's report, if it is fresh.
+    FreshReport(NodeId, oneshot::Sender<Option<HeartReport>>),
 }
 
 impl Leader {
@@ -147,6 +152,14 @@ impl Leader {
         let (sender, receiver) = oneshot::channel();
         self.inbox.send(Message::NodeReports(sender)).await.map_err(|_| ReportError::Gone)?;
         receiver.await.map_err(|_| ReportError::Gone)
+    }
+
+    /// The report that a heart has just sent to this pacemaker's own loop. None if there is no such report.
+    pub(crate) async fn fresh_report(&self, node: NodeId) -> Option<HeartReport> {
+        let (sender, receiver) = oneshot::channel();
+        // These fail only if the loop has ended, which then has no reports.
+        self.inbox.send(Message::FreshReport(node, sender)).await.ok()?;
+        receiver.await.ok()?
     }
 
     /// Sends a request to the leader, and tries again until a leader answers or `timeout` has passed.
@@ -331,6 +344,13 @@ impl LeaderLoop {
                     let reports = NodeReports { now: self.replica.now(), ..self.latest.reports.clone() };
                     if reply.send(reports).is_err() {
                         tracing::debug!("dropped a copy of the reports: the request was cancelled");
+                    }
+                }
+                Message::FreshReport(node, reply) => {
+                    let now = self.replica.now();
+                    let heart = self.latest.reports.hearts.get(&node).filter(|heart| now.since(heart.at) <= FRESH_FOR);
+                    if reply.send(heart.map(|heart| heart.report.clone())).is_err() {
+                        tracing::debug!("dropped a copy of a report: the request was cancelled");
                     }
                 }
             }

@@ -345,6 +345,7 @@ fn start_crons(tasks: &mut JoinSet<()>, config: &Config, api: &Api) -> Result<Ca
         replica: Arc::clone(&api.replica),
         context: api.context.clone(),
         one_offs: api.one_offs.clone(),
+        leader: api.leader.clone(),
         metrics: api.metrics.clone(),
         wall: config.wall_clock,
         logs: api.cron_logs.clone(),

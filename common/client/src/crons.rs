@@ -40,7 +40,7 @@ impl Client {
         self.get(&crons::RUN, run, &NoQuery {}).await
     }
 
-    /// Reads the output of a run from an offset. It comes from the pacemaker that made the request.
+    /// Reads the output of a run from an offset. It comes from the node that sent the request or ran the command.
     ///
     /// # Errors
     /// See [`Error`].

@@ -44,20 +44,20 @@ struct SizedSegment {
 }
 
 /// Applies the limits of each application. If the logs still take more than `budget`, the largest logs shrink to the
-/// same size. Copies from different nodes are limited separately, like their originals.
+/// same size. Copies from different nodes are limited separately, like their originals, and so are the commands of crons.
 ///
 /// # Errors
 /// If a log cannot be read or removed.
 pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, budget: u64) -> io::Result<()> {
     let mut by_application: BTreeMap<_, Vec<&StoredLog>> = BTreeMap::new();
     for log in logs {
-        let key = (log.owner.application, log.owner.node);
+        let key = (log.owner.application, log.owner.node, log.owner.is_command);
         by_application.entry(key).or_default().push(log);
     }
 
     let newest_damaged = report_damaged_owners(logs);
     let mut applications = Vec::new();
-    for ((application, _), logs) in &by_application {
+    for ((application, _, _), logs) in &by_application {
         let retention = retention_of(logs, newest_damaged.get(application).copied());
         let mut sized_segments = Vec::new();
         for log in logs {

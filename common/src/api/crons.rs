@@ -64,6 +64,11 @@ pub const START: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, Json<CronRu
 pub const RUN: Endpoint<RunId, NoQuery, (), Json<CronRunView>> =
     Endpoint::get("/v1/cron-runs/{run}", "read the cron run", "Show a run of a cron").linearizable();
 
+/// Abort a run: its command is stopped or its request is dropped, and it is not retried.
+pub const ABORT: Endpoint<RunId, NoQuery, (), ()> =
+    Endpoint::post("/v1/cron-runs/{run}/abort", "abort the cron run", "Abort a run of a cron")
+        .role(UserRole::Developer);
+
 /// Read the log of a run: the headers and the beginning of the body of the last response, stored by the pacemaker that
 /// sent the request, or the output of the command.
 pub const RUN_LOG: Endpoint<RunId, RunLogQuery, (), Text> = Endpoint::get(
@@ -159,6 +164,9 @@ pub struct CronRunView {
     pub trigger: CronTrigger,
     /// The state of the run.
     pub state: CronRunState,
+    /// True if the run was aborted, for example by `pm stop`. Its state is then `failed`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_aborted: bool,
     /// How many attempts were started.
     pub attempts: u32,
     /// When the first attempt started.
@@ -169,7 +177,7 @@ pub struct CronRunView {
     pub duration: Option<Span>,
     /// The instance that received the last request, or in which the command ran.
     pub instance: Option<InstanceId>,
-    /// The pacemaker that made the last attempt and stores its log.
+    /// The node that sent the last request or ran the command, and stores the log.
     pub node: Option<NodeId>,
     /// The HTTP status of the last response.
     pub status: Option<u16>,
@@ -179,6 +187,14 @@ pub struct CronRunView {
     pub count: u64,
     /// The last scheduled time that it covers.
     pub last_scheduled: Timestamp,
+}
+
+impl CronRunView {
+    /// The instance type that the cron belongs to.
+    pub fn instance_type(&self) -> Option<InstanceTypeName> {
+        let (instance_type, _) = self.cron.split_once('/')?;
+        instance_type.parse().ok()
+    }
 }
 
 /// What started a run.
@@ -207,7 +223,7 @@ pub enum CronRunState {
     Failed,
     /// The response or the command took longer than the timeout.
     TimedOut,
-    /// The result is unknown: the pacemaker that sent the request was lost.
+    /// The result is unknown: the node that sent the request or ran the command was lost.
     Lost,
     /// A newer run replaced it.
     Replaced,

@@ -210,6 +210,10 @@ pub struct LogOwner {
     /// True once the instance has run for a while. Only then do its limits replace those of older instances, so that a
     /// failed deployment removes nothing.
     pub is_settled: bool,
+    /// True for the command of a cron. The limits apply separately to these logs, so that a frequent cron does not
+    /// push out the output of instances.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_command: bool,
     /// For a copy, the node with the original.
     pub node: Option<NodeId>,
 }

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::data_copies::DataCopy;
+use super::runs::RunningCommand;
 use super::services::BackupView;
 use super::{Access, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery};
 use crate::assignment::{Assignment, Isolation, Load, Report};
@@ -235,6 +236,9 @@ pub struct NodeView {
     /// True while a drain has data to move to other nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving_data: bool,
+    /// The one-off commands, release commands and commands of crons that are running there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<RunningCommand>,
     /// When its certificate expires.
     pub certificate_expires: Option<Timestamp>,
     /// The protocol version of its program, if it has reported one to the leader.

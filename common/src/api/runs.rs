@@ -8,8 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::jobs::JobStarted;
 use super::{Endpoint, Json, NoQuery, Octets};
 use crate::assignment::AssignedInstance;
-use crate::id::{ApplicationId, InstanceId, InstanceTypeName, JobId, VersionNumber};
+use crate::id::{
+    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, JobId, NodeId, RunId, VersionNumber, WorkspaceStub,
+};
 use crate::rights::UserRole;
+use crate::time::Timestamp;
 
 /// Run a one-off command in a new instance of the current release. The instance ends with the command.
 pub const RUN: Endpoint<ApplicationId, NoQuery, Octets, Octets> = Endpoint::post(
@@ -122,6 +125,72 @@ pub struct HeartRun {
     /// next.
     #[serde(rename = "is_errand", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_delegated: bool,
+}
+
+/// A command that is running on a node. It cannot move to another node, so a drain waits for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunningCommand {
+    /// The application.
+    pub application: ApplicationName,
+    /// The application's workspace.
+    pub workspace: WorkspaceStub,
+    /// The node.
+    pub node: NodeId,
+    /// When it started.
+    pub started: Timestamp,
+    /// What started it.
+    pub origin: CommandOrigin,
+}
+
+/// What started a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum CommandOrigin {
+    /// A user started a one-off command.
+    OneOff {
+        /// The command's job.
+        job: JobId,
+    },
+    /// A deployment started its release commands.
+    Release {
+        /// The deployment's job.
+        job: JobId,
+    },
+    /// A cron started its command.
+    Cron {
+        /// The run.
+        run: RunId,
+        /// The cron, as `TYPE/NAME`.
+        cron: String,
+    },
+}
+
+impl RunningCommand {
+    /// Names the command for people, without its application.
+    pub fn describe(&self) -> String {
+        match &self.origin {
+            CommandOrigin::OneOff { job } => format!("one-off command (job {job})"),
+            CommandOrigin::Release { job } => format!("release command (job {job})"),
+            CommandOrigin::Cron { run, cron } => format!("run {run} of cron `{cron}`"),
+        }
+    }
+
+    /// The command line that prints its output until it ends.
+    pub fn follow_command(&self) -> String {
+        self.command_line("follow")
+    }
+
+    /// The command line that ends it.
+    pub fn abort_command(&self) -> String {
+        self.command_line("abort")
+    }
+
+    fn command_line(&self, verb: &str) -> String {
+        match &self.origin {
+            CommandOrigin::OneOff { job } | CommandOrigin::Release { job } => format!("pm job {verb} {job}"),
+            CommandOrigin::Cron { run, .. } => format!("pm cron {verb} {run}"),
+        }
+    }
 }
 
 /// How a one-off command ended.

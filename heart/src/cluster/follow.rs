@@ -149,6 +149,7 @@ impl Follower {
         let empty = Arc::new(Assignment {
             instances: Vec::new(),
             builds: Vec::new(),
+            commands: Vec::new(),
             log_drains: Vec::new(),
             ..(*current).clone()
         });
@@ -160,7 +161,7 @@ impl Follower {
 }
 
 fn is_empty(assignment: &Assignment) -> bool {
-    assignment.instances.is_empty() && assignment.builds.is_empty() && assignment.log_drains.is_empty()
+    assignment.all_instances().next().is_none() && assignment.builds.is_empty() && assignment.log_drains.is_empty()
 }
 
 /// How an assignment relates to the current one.

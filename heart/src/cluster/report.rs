@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use super::contact::{PacemakerContext, REMOVED_DELAY, node_ttl};
 use super::follow::Assignments;
 use crate::crash_point::CrashPoint;
+use crate::instances::commands::EndedCommands;
 use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::metrics::Metrics;
@@ -60,6 +61,8 @@ pub(crate) struct Reporter {
     pub(crate) system: watch::Receiver<Option<common::assignment::SystemUpdates>>,
     /// The status of each log drain, which the task of the drains updates.
     pub(crate) log_drains: watch::Sender<DrainStatuses>,
+    /// How the commands of crons have ended, which their task updates.
+    pub(crate) commands: watch::Sender<EndedCommands>,
 }
 
 /// Logs that reports have begun to fail, or work again.
@@ -115,6 +118,7 @@ impl Reporter {
                     overloaded: overloads.check(&snapshot.instances, &self.context.directories),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
+                    commands: self.commands.borrow().clone(),
                     stop_deadlines: snapshot.stop_deadlines,
                     deadline_kills: snapshot.deadline_kills,
                     load: load::read(self.context.directories.root()),

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd, Terminal, TerminalSize};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
+use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use futures_util::{Stream, StreamExt as _};
 use host::remove_if_present;
@@ -81,27 +82,13 @@ pub(crate) fn begin(
     executor.spawn(async move {
         let _permit = permit;
         let id = run.assigned.id;
-        let root = heart.directories.root().to_owned();
-        if let Ok(Err(error)) = host::spawn_blocking(move || disk_reserve::release_if_full(&root)).await {
-            tracing::warn!(%error, "could not make room for a one-off command");
-        }
+        make_room(&heart).await;
 
         let end = run_command(&heart, run, input, &sender, &cancelled)
             .await
             .unwrap_or_else(|failure| RunEnd::failed(failure.message));
 
-        let directory = heart.directories.instance(id);
-        let remove = move || {
-            super::keep::save_replaced(&directory)?;
-            remove_if_present(directory.root())
-        };
-        let removed = host::spawn_blocking(remove).await;
-        if !matches!(removed, Ok(Ok(()))) {
-            tracing::warn!(
-                %id,
-                "could not remove the files of a one-off command: the next start of the agent removes them"
-            );
-        }
+        remove_files(&heart, id).await;
 
         if let Some(job) = job {
             heart.attended.end(job, &end);
@@ -112,6 +99,28 @@ pub(crate) fn begin(
     });
 
     output
+}
+
+/// Frees the disk space that is set aside for commands, if the disk is full.
+pub(super) async fn make_room(executor: &Executor) {
+    let root = executor.directories.root().to_owned();
+    if let Ok(Err(error)) = host::spawn_blocking(move || disk_reserve::release_if_full(&root)).await {
+        tracing::warn!(%error, "could not make room for a one-off command");
+    }
+}
+
+/// Saves the kept files that a command has replaced, and removes its instance.
+pub(super) async fn remove_files(executor: &Executor, id: InstanceId) {
+    let directory = executor.directories.instance(id);
+    let remove = move || {
+        super::keep::save_replaced(&directory)?;
+        remove_if_present(directory.root())
+    };
+
+    let removed = host::spawn_blocking(remove).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        tracing::warn!(%id, "could not remove the files of a one-off command: the next start of the agent removes them");
+    }
 }
 
 async fn run_command(
@@ -151,7 +160,7 @@ async fn run_command(
         .await
         .map_err(not_started("prepare the masking of secrets"))?;
 
-    let one_off = OneOff { command: run.command, streams: theirs, kind };
+    let one_off = OneOff { command: run.command, streams: Some(theirs), kind };
     let process = match beside {
         Some(id) => executor.start_in_instance(id, &assigned, one_off).await?,
         None => executor.start(standalone_launch(assigned, one_off, cancelled)).await?,
@@ -203,7 +212,7 @@ async fn follow(process: &ProcessRecord, output_tasks: Vec<JoinHandle<()>>, canc
 }
 
 /// The launch of a command in its own instance.
-fn standalone_launch(assigned: AssignedInstance, one_off: OneOff, cancelled: &CancellationToken) -> Launch {
+pub(super) fn standalone_launch(assigned: AssignedInstance, one_off: OneOff, cancelled: &CancellationToken) -> Launch {
     Launch {
         needs_startup: !assigned.startup.is_empty(),
         assigned,
@@ -216,7 +225,8 @@ fn standalone_launch(assigned: AssignedInstance, one_off: OneOff, cancelled: &Ca
     }
 }
 
-fn end_of(run_directory: &std::path::Path) -> RunEnd {
+/// How the process in a run directory ended.
+pub(super) fn end_of(run_directory: &std::path::Path) -> RunEnd {
     let record = match records::read_with(run_directory, ExitRecord::read) {
         Ok(record) => record,
         Err(error) => return RunEnd::failed(format!("its exit code is unknown: {error}")),

@@ -197,6 +197,15 @@ impl Directories {
         self.root.join("releases").join(job.to_string())
     }
 
+    /// The records of the commands of crons: whether they started, and how they ended.
+    pub(crate) fn command_records(&self) -> PathBuf {
+        self.root.join("commands")
+    }
+
+    pub(crate) fn command_record(&self, instance: InstanceId) -> PathBuf {
+        self.command_records().join(instance.to_string())
+    }
+
     pub(crate) fn build(&self, job: JobId) -> WorkDirectory {
         WorkDirectory { root: self.builds().join(job.to_string()) }
     }

@@ -25,23 +25,36 @@ const LIST_OVERLAP: Span = Span::seconds(2);
 
 /// Records whose log this is, so that searches find it. A failure does not keep the instance from running.
 pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
-    let directory = directories.instance(assigned.id).log();
-    // A damaged record is logged, and written again from the assignment.
-    if live_log(&directory, &directories.logs()).is_ok() {
-        return;
-    }
+    record_owner(directories, &owner_of(assigned));
+}
 
-    let owner = LogOwner {
+/// Like [`describe`], for the instance of a cron's command.
+pub(crate) fn describe_command(directories: &Directories, assigned: &AssignedInstance) {
+    record_owner(directories, &LogOwner { is_command: true, ..owner_of(assigned) });
+}
+
+fn owner_of(assigned: &AssignedInstance) -> LogOwner {
+    LogOwner {
         application: assigned.subject.application_id,
         instance: assigned.id,
         instance_type: Some(assigned.instance_type.clone()),
         version: Some(assigned.subject.version),
         retention: assigned.logs.unwrap_or_default(),
         is_settled: false,
+        is_command: false,
         node: None,
-    };
-    if let Err(error) = logs::write_owner(&directory, &owner) {
-        tracing::warn!(instance = %assigned.id, %error, "could not record the owner of a log");
+    }
+}
+
+fn record_owner(directories: &Directories, owner: &LogOwner) {
+    let directory = directories.instance(owner.instance).log();
+    // A damaged record is logged, and written again from the assignment.
+    if live_log(&directory, &directories.logs()).is_ok() {
+        return;
+    }
+
+    if let Err(error) = logs::write_owner(&directory, owner) {
+        tracing::warn!(instance = %owner.instance, %error, "could not record the owner of a log");
     }
 }
 

@@ -40,6 +40,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
         generation: Generation(1),
         instances,
         builds: Vec::new(),
+        commands: Vec::new(),
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
         admitted: Vec::new(),

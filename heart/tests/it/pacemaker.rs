@@ -88,6 +88,7 @@ impl Pacemaker {
             generation: Generation(1),
             instances: Vec::new(),
             builds: Vec::new(),
+            commands: Vec::new(),
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
             admitted: Vec::new(),

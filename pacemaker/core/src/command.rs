@@ -55,7 +55,8 @@ commands! {
     cluster::protocol { #[serde(rename = "AdoptRelease")] AdoptProtocol }
     command::once { Once }
     crons::added { AddCron, RemoveCron }
-    crons::commands { StartCronRun, SuspendCron, ResumeCron }
+    crons::assigned { AssignCronCommand }
+    crons::commands { StartCronRun, AbortCronRun, SuspendCron, ResumeCron }
     crons::decide { DecideCrons }
     crons::reports { ReportCronRuns, AbandonCronRuns }
     data::archives { #[serde(rename = "NoteArchive")] RecordArchive }

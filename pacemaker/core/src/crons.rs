@@ -11,9 +11,11 @@
 //!   attempt that was recorded as lost.
 //! - `apply` never evaluates a schedule, because two versions of the program may have different time zone data, and
 //!   must not disagree.
-//! - A run changes nothing that the planner of instances, routers or hearts depend on.
+//! - A command is [`assigned`] to a node. From then on, it depends on no pacemaker: whichever leads reports its end.
+//! - A run changes nothing that the planner of instances or routers depend on.
 
 pub mod added;
+pub mod assigned;
 pub mod commands;
 pub mod decide;
 pub mod reports;

@@ -152,6 +152,8 @@ pub const CRON_LIVE_PER_CRON: usize = 64;
 /// Running requests of one application, so that no cron uses all the time of its instances, or all sockets of a
 /// pacemaker.
 pub const CRON_RUNNING_PER_APPLICATION: u64 = 64;
+/// Commands of crons that run on one node at the same time. Each costs as much as an instance.
+pub const CRON_COMMANDS_PER_NODE: usize = 32;
 /// Running requests in total: a fifth of the usual limit of open files.
 pub const CRON_RUNNING_MAX: u64 = 4_096;
 /// Decisions in one command. A log entry stays far below a megabyte, and if many runs are due at the same moment,

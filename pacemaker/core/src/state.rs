@@ -331,11 +331,17 @@ impl State {
             return Some(placed.node);
         }
 
-        self.applications
-            .values()
-            .flat_map(|application| &application.gone)
-            .find(|gone| gone.id == instance)
-            .map(|gone| gone.node)
+        let gone =
+            self.applications.values().flat_map(|application| &application.gone).find(|gone| gone.id == instance);
+        match gone {
+            Some(gone) => Some(gone.node),
+            None => Some(self.cron_run_in(instance)?.command.as_ref()?.node),
+        }
+    }
+
+    /// The run whose last command has, or had, this instance.
+    pub fn cron_run_in(&self, instance: InstanceId) -> Option<&CronRun> {
+        self.cron_runs.values().rfind(|run| run.command.as_ref().is_some_and(|command| command.instance == instance))
     }
 
     /// The reporting roles of a node that have been silent for longer than the TTL.

@@ -84,6 +84,7 @@ impl BackupRunner {
 
         let mut must_stop = due.order.moves().is_some();
         if self.supports(Feature::DataJobs) {
+            replica.wait_for(|state| obstacles::cron_before_move(state, due).is_none().then_some(())).await;
             self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
             let stage = |state: &State| {
                 jobs::pending_order(state, application, service, order).filter(|pending| pending.is_switching())?.stage

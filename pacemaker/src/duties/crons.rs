@@ -8,7 +8,8 @@
 //! ```
 //! Every pacemaker runs this loop. While it leads, it asks `pacemaker_views` what is due, records that in its own term,
 //! and makes an attempt for each run that the record grants. Attempts continue after the pacemaker has lost the
-//! leadership. If the state says that a run has ended in another way, its attempt is dropped.
+//! leadership. If the state says that a run has ended in another way, its attempt is dropped. A command is
+//! [`assigned`] to a node instead, and whichever pacemaker leads when it ends records the result.
 //!
 //! This module never decides what is due, never sends anything before it is recorded, and never sends anything for
 //! another pacemaker's record.
@@ -16,6 +17,7 @@
 //! Crons are not a [`Duty`](super::runner::Duty), whose tasks may be repeated and end with the leadership: a cron must
 //! not run twice, so each run is recorded before it starts, and continues under the next leader.
 
+mod assigned;
 mod attempt;
 mod choice;
 mod command;
@@ -44,13 +46,15 @@ use pacemaker_views::crons::views::{cron_run, cron_runners};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::crons::assigned::CommandAssigner;
 use super::crons::attempt::{Attempt, CronCaller};
 use super::crons::choice::Balancer;
-use super::crons::in_flight::InFlight;
+use super::crons::in_flight::{InFlight, result_name};
 use super::crons::permission::Permission;
 use super::crons::stopwatch::Stopwatch;
 use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
+use crate::leader::Leader;
 use crate::monitoring::metrics::{CronLabel, Metrics};
 use crate::nodes::one_off::OneOffs;
 use crate::storage::blobs::CronLogs;
@@ -63,6 +67,8 @@ const AFTER_MINUTE: Duration = Duration::from_millis(20);
 const MINUTE_MS: u64 = 60_000;
 /// The longest time between two passes, after which a change of the wall clock is noticed.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// The shortest time between two searches for ended commands, each of which copies the reports of their nodes.
+const COMMANDS_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after each pass. If many crons are due at once, they start over several passes, so that the API and the
 /// applications can run in between.
 const PASS_DELAY: Duration = Duration::from_millis(20);
@@ -83,6 +89,7 @@ pub(crate) struct CronParts {
     pub(crate) logs: CronLogs,
     pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
+    pub(crate) leader: Leader,
     pub(crate) crash: Crash,
     /// Identifies this start of the process; random.
     pub(crate) incarnation: String,
@@ -99,7 +106,12 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         one_offs: parts.one_offs.clone(),
         crash: parts.crash,
     };
-    let (in_flight, reports) = InFlight::new(caller, parts.metrics.clone());
+    let assigner = CommandAssigner {
+        proposer: parts.proposer.clone(),
+        leader: parts.leader.clone(),
+        one_offs: parts.one_offs.clone(),
+    };
+    let (in_flight, reports) = InFlight::new(caller, assigner.clone(), parts.metrics.clone());
     let reporting = reports::submit(parts.proposer.clone(), reports);
     let mut crons = CronLoop {
         me: NodeId(parts.proposer.local_id()),
@@ -107,6 +119,8 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         planner: CronPlanner::default(),
         leading: None,
         in_flight,
+        assigner,
+        commands_due: Instant::now(),
         unsent: Arc::new(sent),
     };
 
@@ -132,6 +146,9 @@ struct CronLoop {
     /// Set while this pacemaker leads and has caught up, with the time since when.
     leading: Option<(Status, Instant)>,
     in_flight: InFlight,
+    assigner: CommandAssigner,
+    /// When to look for ended commands again.
+    commands_due: Instant,
     /// Each recorded request has a clone until it is sent.
     unsent: Arc<DropGuard>,
 }
@@ -222,6 +239,8 @@ impl CronLoop {
             return if is_leader { Instant::now() + RETRY_DELAY } else { latest };
         };
 
+        self.record_ended_commands(status.term).await;
+
         let clock = self.parts.wall;
         let wall = clock.now();
         if wall.0 % MINUTE_MS < clock.span_in(AFTER_MINUTE).0 {
@@ -242,6 +261,19 @@ impl CronLoop {
         match self.decide(status.term, wall, decisions).await {
             Ok(()) => Instant::now(),
             Err(()) => Instant::now() + RETRY_DELAY,
+        }
+    }
+
+    async fn record_ended_commands(&mut self, term: u64) {
+        if Instant::now() < self.commands_due {
+            return;
+        }
+        self.commands_due = Instant::now() + COMMANDS_INTERVAL;
+
+        for report in self.assigner.record_ends(term, self.parts.wall.now()).await {
+            let outcome = result_name(report.result);
+            self.parts.metrics.cron_runs.get_or_create(&CronLabel { outcome }).inc();
+            tracing::debug!(run = %report.run, attempt = report.attempt, outcome, "the command of a cron has ended");
         }
     }
 

@@ -6,15 +6,18 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use common::api::crons::{
-    ADD, LIST, NewCron, REMOVE, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND,
+    ABORT, ADD, LIST, NewCron, REMOVE, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND,
 };
+use common::api::logs::LOG_TIMES;
 use common::api::{CronRequest, CronRunView, CronView, LOG_END, LOG_OFFSET, NoQuery};
 use common::application::CronKey;
-use common::id::{ApplicationId, NodeId, RunId};
+use common::id::{ApplicationId, InstanceId, NodeId, RunId};
 use host::error_chain;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, StatusCode};
-use pacemaker_core::command::{AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use pacemaker_core::command::{
+    AbortCronRun, AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron,
+};
 use pacemaker_views::crons::views::{self, cron_run_view, cron_runs, find_crons};
 
 use super::users::invalid;
@@ -23,6 +26,7 @@ use crate::http::Api;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, list_length};
+use crate::http::nodes::read_instance_log;
 use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -35,6 +39,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&RUNS, runs),
         typed_route(&START, start),
         typed_route(&RUN, view),
+        typed_route(&ABORT, abort),
         raw_route(&RUN_LOG, get(log)),
     ]
 }
@@ -91,6 +96,11 @@ async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -
     find_run(&api, run)
 }
 
+async fn abort(api: Arc<Api>, call: Call<RunId>) -> ApiResult<()> {
+    let command = Command::AbortCronRun(AbortCronRun { run: call.path });
+    api.submit(call.key.attach_to(command)).await
+}
+
 async fn suspend(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
@@ -111,6 +121,10 @@ async fn log(
     Query(query): Query<RunLogQuery>,
 ) -> ApiResult<Response> {
     let view = find_run(&api, run)?;
+    let command_instance = api.read(|state| Some(views::cron_run(state, run)?.command.as_ref()?.instance));
+    if let Some(instance) = command_instance {
+        return command_log(&api, &view, instance, query.after).await;
+    }
     let Some(node) = view.node else {
         return Ok(log_response(Vec::new(), query.after, view.state.is_final()));
     };
@@ -133,6 +147,21 @@ async fn log(
             ),
         )),
     }
+}
+
+/// The output of an assigned command, which is the log of its instance.
+async fn command_log(api: &Api, run: &CronRunView, instance: InstanceId, after: u64) -> ApiResult<Response> {
+    let mut response = read_instance_log(api, instance, &format!("after={after}"), HeaderMap::new()).await?;
+    // A command that has not started yet, or has printed nothing, has no log.
+    if response.status() == StatusCode::NOT_FOUND {
+        return Ok(log_response(Vec::new(), after, run.state.is_final()));
+    }
+
+    response.headers_mut().remove(LOG_TIMES);
+    if !run.state.is_final() {
+        response.headers_mut().remove(LOG_END);
+    }
+    Ok(response)
 }
 
 /// GET [`REPLICA_CRON_LOG`](crate::consensus::peer_requests::REPLICA_CRON_LOG).

@@ -97,10 +97,11 @@ async fn assignment(
 
             let mut assignment = assignment::assignment(state, node, term).ok_or_else(|| missing(node))?;
             let addresses = addresses::addresses(state, api.routers);
-            let instances = assignment.instances.iter_mut().map(|instance| &mut instance.subject);
-            let builds = assignment.builds.iter_mut().map(|build| &mut build.subject);
-            for subject in instances.chain(builds) {
-                addresses.complete_urls(subject);
+            for instance in assignment.all_instances_mut() {
+                addresses.complete_urls(&mut instance.subject);
+            }
+            for build in &mut assignment.builds {
+                addresses.complete_urls(&mut build.subject);
             }
 
             if caller.user().is_none() {
@@ -119,11 +120,20 @@ pub(crate) fn missing(node: NodeId) -> Failure {
     Failure::not_found("node_not_found", format!("There is no node {node}; `pm node list` lists all nodes."))
 }
 
-/// Forwards the request to the heart that has the log, and streams the answer back.
 async fn instance_log(
     State(api): State<Arc<Api>>,
     Path(instance): Path<InstanceId>,
     RawQuery(query): RawQuery,
+    request_headers: HeaderMap,
+) -> ApiResult<Response> {
+    read_instance_log(&api, instance, &query.unwrap_or_default(), request_headers).await
+}
+
+/// Forwards a request to the heart that has the log, and streams the answer back.
+pub(super) async fn read_instance_log(
+    api: &Api,
+    instance: InstanceId,
+    query: &str,
     mut request_headers: HeaderMap,
 ) -> ApiResult<Response> {
     let node = api.read(|state| {
@@ -151,7 +161,7 @@ async fn instance_log(
     let base = node.description.api.trim_end_matches('/');
     let mut request = api
         .nodes
-        .get(&node, &format!("{path}?{}", query.unwrap_or_default()))
+        .get(&node, &format!("{path}?{query}"))
         .map_err(|reason| Failure::internal("making a client for a node", &std::io::Error::other(reason)))?
         .timeout(HEART_TIMEOUT);
     if let Some(limit) = request_headers.remove(LOG_TIMES) {

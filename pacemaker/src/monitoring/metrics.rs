@@ -14,7 +14,8 @@ use prometheus_client::registry::{Registry, Unit};
 /// The prefix of all names.
 pub(crate) const PREFIX: &str = "pm_pacemaker";
 /// The results of an attempt or a slot.
-const CRON_OUTCOMES: [&str; 7] = ["succeeded", "failed", "timed_out", "lost", "replaced", "skipped", "missed"];
+const CRON_OUTCOMES: [&str; 8] =
+    ["succeeded", "failed", "timed_out", "lost", "replaced", "aborted", "skipped", "missed"];
 
 /// The metrics; clones share their values.
 #[derive(Clone, Debug)]

@@ -84,6 +84,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
         generation: Generation(0),
         instances: Vec::new(),
         builds: Vec::new(),
+        commands: Vec::new(),
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
         admitted: Vec::new(),

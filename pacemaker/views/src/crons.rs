@@ -6,6 +6,7 @@
 //! `pacemaker_core::crons` records the decisions and reports, and lists the rules that both sides keep.
 
 pub mod calls;
+pub mod commands;
 pub(crate) mod explain;
 pub mod planner;
 mod slots;

@@ -6,19 +6,20 @@ pub mod tokens;
 
 use common::id::{InstanceId, RunId};
 use pacemaker_core::State;
+use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::users::Scope;
 
-/// The scope of an instance, including a removed instance that has left a log.
+/// The scope of an instance, including a removed instance that has left a log, and that of a cron's command.
 pub fn instance_scope(state: &State, instance: InstanceId) -> Option<Scope> {
     if let Some(placed) = state.instances().get(&instance) {
         return Some(Scope::Application(placed.application));
     }
 
-    state
-        .applications()
-        .values()
-        .find(|application| application.gone.iter().any(|gone| gone.id == instance))
-        .map(|application| Scope::Application(application.id))
+    let had_instance = |application: &&Application| application.gone.iter().any(|gone| gone.id == instance);
+    match state.applications().values().find(had_instance) {
+        Some(application) => Some(Scope::Application(application.id)),
+        None => Some(Scope::Application(state.cron_run_in(instance)?.application)),
+    }
 }
 
 /// The scope of a cron's run.

@@ -6,7 +6,7 @@ mod list;
 mod run;
 
 use clap::{Args, Subcommand};
-use common::api::crons::{RESUME, SUSPEND};
+use common::api::crons::{ABORT, RESUME, SUSPEND};
 use common::api::{ApplicationView, CronRequest, ProblemCode};
 use common::id::{ApplicationName, RunId};
 
@@ -30,13 +30,25 @@ pub(crate) enum CronVerb {
     History(history::HistoryArguments),
     /// Run a cron now, and wait for its outcome.
     Run(run::RunArguments),
+    /// Print the output of a run until it ends, and fail if it fails.
+    Follow {
+        /// The run's number.
+        #[arg(value_parser = value::run)]
+        run: RunId,
+    },
+    /// Abort a run: stop its command or drop its request, without a retry.
+    Abort {
+        /// The run's number.
+        #[arg(value_parser = value::run)]
+        run: RunId,
+    },
     /// Stop running a cron on its schedule.
     Suspend(CronTarget),
     /// Resume a suspended cron, from its next scheduled time.
     Resume(CronTarget),
     /// Print the application's response to a run, or the output of a command.
     ///
-    /// Of either, the cluster keeps the first megabyte.
+    /// Of a response, the cluster keeps the first megabyte. A command's output is kept like that of an instance.
     Log {
         /// The run's number.
         #[arg(value_parser = value::run)]
@@ -60,10 +72,19 @@ pub(crate) async fn run(connection: &Connection, verb: &CronVerb) -> CommandResu
         CronVerb::Remove(target) => added::remove(connection, target).await,
         CronVerb::History(arguments) => history::run(connection, arguments).await,
         CronVerb::Run(arguments) => run::run(connection, arguments).await,
+        CronVerb::Follow { run } => run::follow(connection, *run).await,
+        CronVerb::Abort { run } => abort(connection, *run).await,
         CronVerb::Suspend(target) => suspend(connection, target).await,
         CronVerb::Resume(target) => resume(connection, target).await,
         CronVerb::Log { run } => print_run_response(connection, *run).await,
     }
+}
+
+async fn abort(connection: &Connection, run: RunId) -> CommandResult {
+    connection.change(&ABORT, run, &(), &format!("abort run {run}")).await?;
+    connection.print(&serde_json::json!({ "run": run, "aborted": true }), |_| {
+        format!("Aborted run {run}. It is being stopped, and is not retried.")
+    })
 }
 
 async fn suspend(connection: &Connection, target: &CronTarget) -> CommandResult {
@@ -118,7 +139,7 @@ async fn print_run_response(connection: &Connection, run: RunId) -> CommandResul
 
     connection.output.bytes(&log.bytes)?;
     if !log.is_complete {
-        connection.inform(&format!("run {run} is still in progress, so its log is incomplete"));
+        connection.inform(&format!("run {run} is still in progress: `pm cron follow {run}` prints the rest"));
     }
     Ok(())
 }

@@ -213,6 +213,9 @@ fn detail(view: &NodeView) -> String {
     let mut line = |name: &str, value: String| {
         text.push_str(&format!("{name:<13}{value}\n"));
     };
+    for command in &view.commands {
+        line("command", host::printable(&format!("{} of `{}`", command.describe(), command.application)));
+    }
     if let Some(protocol) = view.protocol {
         line("release", protocol.to_string());
     }

@@ -18,6 +18,7 @@ pub(crate) fn owner(application: u64, instance: u64) -> LogOwner {
         version: Some(VersionNumber(1)),
         retention: LogRetention::default(),
         is_settled: true,
+        is_command: false,
         node: None,
     }
 }

@@ -30,7 +30,7 @@ impl Shared {
             instance: assigned.id,
             arguments: one_off.command,
             secrets: environment::secrets_of(assigned),
-            streams: Some(one_off.streams),
+            streams: one_off.streams,
             log_directory: work_dir.log(),
             ..instance_spec
         };

@@ -115,8 +115,8 @@ impl Executor {
 
 /// The packages and toolchains that must stay on the node.
 pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
-    let toolchains = assignment.instances.iter().flat_map(|assigned| assigned.runtime.toolchains());
-    let packages = assignment.instances.iter().map(|assigned| &assigned.package);
+    let toolchains = assignment.all_instances().flat_map(|assigned| assigned.runtime.toolchains());
+    let packages = assignment.all_instances().map(|assigned| &assigned.package);
     packages
         .chain(toolchains.map(|toolchain| &toolchain.package))
         .chain(assignment.builds.iter().map(|build| &build.source))
@@ -126,8 +126,7 @@ pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
 
 /// The directories of deleted services. Skips directories that are in use, and names that are not plain file names.
 fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
-    let instances =
-        assignment.instances.iter().map(|instance| (instance.subject.application_id, &instance.directories));
+    let instances = assignment.all_instances().map(|instance| (instance.subject.application_id, &instance.directories));
     let builds = assignment.builds.iter().map(|build| (build.subject.application_id, &build.directories));
     let used: Vec<(ApplicationId, &Vec<String>)> = instances.chain(builds).collect();
     let is_used = |application: ApplicationId, name: &String| {

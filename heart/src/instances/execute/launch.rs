@@ -51,13 +51,13 @@ pub(crate) struct Launch {
     pub(crate) one_off: Option<OneOff>,
 }
 
-/// A command whose caller waits for it: a one-off command, a task or the client of a service.
+/// A command that runs once: a one-off command, a cron's command, a task or the client of a service.
 #[derive(Clone, Debug)]
 pub(crate) struct OneOff {
     /// The program and its arguments.
     pub(crate) command: Vec<String>,
-    /// The input and output of the command.
-    pub(crate) streams: Streams,
+    /// The input and output of the command. Without them, the output goes to the instance's log.
+    pub(crate) streams: Option<Streams>,
     /// The purpose of the command.
     pub(crate) kind: ProcessKind,
 }
@@ -200,7 +200,7 @@ impl Shared {
         {
             root.is_init = !image.has_init;
         }
-        specification.streams = launch.one_off.map(|one_off| one_off.streams);
+        specification.streams = launch.one_off.and_then(|one_off| one_off.streams);
 
         let record = self.runs.launch(specification, run_directory).await?;
         self.metrics.record_spawn(started_at.elapsed());

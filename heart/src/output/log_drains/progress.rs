@@ -103,7 +103,7 @@ impl Progress {
         }
 
         for instance in
-            assignment.instances.iter().filter(|instance| instance.subject.application_id == self.application)
+            assignment.all_instances().filter(|instance| instance.subject.application_id == self.application)
         {
             let cursor = self.cursors.entry(instance.id).or_insert_with(|| {
                 let mut cursor = Cursor::new(instance, assignment.node);

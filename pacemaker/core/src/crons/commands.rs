@@ -1,4 +1,4 @@
-//! The commands of users for crons: run one now, suspend it, resume it.
+//! The commands of users for crons: run one now, abort a run, suspend a cron, resume it.
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, RunId};
@@ -6,7 +6,7 @@ use common::protocol::Feature;
 use common::text::join_or;
 use serde::{Deserialize, Serialize};
 
-use crate::crons::runs::{end_without_attempt, insert_run, new_run, replace_runs};
+use crate::crons::runs::{abort_run, end_without_attempt, insert_run, new_run, replace_runs};
 use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -78,6 +78,41 @@ impl LogCommand for StartCronRun {
         let run_id = run.id;
         insert_run(change, run);
         Ok(Outcome::CronRun(run_id))
+    }
+}
+
+/// Aborts a run of a cron.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AbortCronRun {
+    /// The run.
+    pub run: RunId,
+}
+
+impl LogCommand for AbortCronRun {
+    const NEEDS: Option<Feature> = Some(Feature::CronCommands);
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let run = state.cron_runs.get(&self.run)?;
+        let text = format!("aborted run {} of the cron `{}`", run.id, run.cron.name);
+        Some(AuditMessage::application(run.application, text))
+    }
+
+    /// The run's command is stopped, or its request is dropped. It is not retried.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let id = self.run;
+        let Some(run) = change.state.cron_runs.get(&id) else {
+            return Err(RejectionCode::CronNotFound.with(format!("there is no run {id}")));
+        };
+        if run.phase.is_final() {
+            return Err(RejectionCode::Invalid.with(format!("run {id} has already ended: {}", run.words)));
+        }
+
+        let reason = match &change.author {
+            Some(author) => format!("aborted by {author}"),
+            None => "aborted".to_owned(),
+        };
+        abort_run(change, id, &reason);
+        Ok(Outcome::Done)
     }
 }
 

@@ -9,6 +9,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::crons::assigned;
 use crate::crons::runs::{
     self, AttemptEnd, Replaceable, Slot, SlotOutcome, change_run, end_attempt, end_without_attempt, has_cron_capacity,
     insert_run, may_claim_cron_run, new_run, record_slots, replace_runs,
@@ -214,6 +215,7 @@ fn begin_next_attempt(change: &mut Transition<'_>, command: &DecideCrons, id: Ru
         run.timeout = timeout;
         run.version = version;
         run.runner = Some(command.runner);
+        run.command = None;
         run.result = None;
         run.ended = None;
         run.duration = None;
@@ -233,6 +235,11 @@ fn give_up(change: &mut Transition<'_>, at: Timestamp, id: RunId, attempt: u32) 
         return;
     }
     if !run.is_running(attempt) {
+        return;
+    }
+
+    if run.command.is_some() {
+        assigned::give_up_command(change, id, at);
         return;
     }
 

@@ -62,11 +62,15 @@ impl LogCommand for ReportCronRuns {
 }
 
 /// Accepts the first report of the latest attempt from the pacemaker that made it, and late reports of attempts that
-/// were given up.
+/// were given up. Any pacemaker may report a command that was assigned, because it only passes on what the node says.
 fn accepts_report(state: &State, runner: NodeId, report: &CronReport) -> bool {
     let Some(run) = state.cron_runs.get(&report.run) else {
         return false;
     };
+    if let Some(command) = &run.command {
+        return run.is_running(report.attempt) && report.instance == Some(command.instance);
+    }
+
     let was_given_up = run.result == Some(CronResult::Lost)
         && matches!(run.phase, RunPhase::Lost | RunPhase::Backoff { .. })
         && report.result != CronResult::Lost;

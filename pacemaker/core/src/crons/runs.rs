@@ -1,7 +1,7 @@
 //! How runs of crons begin and end, and how many are kept.
 
 use common::application::{CronKey, Overlap};
-use common::id::{ApplicationId, InstanceId, RunId, VersionNumber};
+use common::id::{ApplicationId, InstanceId, NodeId, RunId, VersionNumber};
 use common::time::{Span, Timestamp};
 
 use crate::limits::{CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION, CRON_RUNS_KEPT, CRON_RUNS_MAX};
@@ -134,6 +134,7 @@ pub(crate) fn new_run(
         retries: 0,
         timeout: Span(0),
         runner: None,
+        command: None,
         result: None,
         ended: None,
         duration: None,
@@ -161,15 +162,43 @@ pub(crate) fn insert_run(change: &mut Transition<'_>, run: CronRun) {
     prune_runs(change, application, &cron);
 }
 
-/// Changes a run, and updates the index.
+/// Changes a run, and updates the index. If its command begins or ends, that changes the assignment of a node.
 pub(crate) fn change_run(change: &mut Transition<'_>, id: RunId, update: impl FnOnce(&mut CronRun)) {
     let Some(run) = change.state.cron_runs.get_mut(&id) else {
         return;
     };
+    let node_before = run.running_command().map(|command| command.node);
     change.state.cron_index.remove(run);
     update(run);
     change.state.cron_index.insert(run);
+    let node_after = run.running_command().map(|command| command.node);
+
     change.mark_crons_changed();
+    if node_before != node_after
+        && let Some(node) = node_before.or(node_after)
+    {
+        update_assignment(change, id, node);
+    }
+}
+
+/// Records that the command of a run has begun or ended on a node.
+fn update_assignment(change: &mut Transition<'_>, id: RunId, node: NodeId) {
+    let Some(run) = change.state.cron_runs.get(&id).cloned() else {
+        return;
+    };
+
+    if let Some(record) = change.cron(run.application, &run.cron) {
+        if run.running_command().is_some() {
+            record.commands.insert(id, run.version);
+        } else {
+            record.commands.remove(&id);
+        }
+    }
+
+    let index = change.index();
+    if let Some(node) = change.node(node) {
+        node.assignment_generation = index;
+    }
 }
 
 /// Records slots that did not run. If the newest record is of the same kind, it is extended.
@@ -299,6 +328,30 @@ pub(crate) fn end_without_attempt(change: &mut Transition<'_>, id: RunId, reason
         record.live.remove(&id);
         record.failures = record.failures.saturating_add(1);
     }
+}
+
+/// Ends an active run without a retry. This does not count as a failure of its cron.
+pub(crate) fn abort_run(change: &mut Transition<'_>, id: RunId, reason: &str) {
+    let now = change.now();
+    let Some(run) = change.state.cron_runs.get(&id) else {
+        return;
+    };
+    let application = run.application;
+    let cron = run.cron.clone();
+
+    change_run(change, id, |run| {
+        if run.phase == RunPhase::Running {
+            run.duration = run.started.map(|started| now.since(started));
+        }
+        run.phase = RunPhase::Aborted;
+        run.ended = Some(now);
+        run.words = truncate_message(reason);
+    });
+
+    if let Some(record) = change.cron(application, &cron) {
+        record.live.remove(&id);
+    }
+    change.touch_crons(application);
 }
 
 /// Ends the active runs of a cron, because a new run replaces them.

@@ -6,7 +6,7 @@ use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::crons::versions;
+use crate::crons::{assigned, versions};
 use crate::jobs::lifecycle::begin_job;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::VersionTarget;
@@ -52,6 +52,9 @@ pub(crate) fn set_stopped(change: &mut Transition<'_>, id: ApplicationId, stoppe
         // Routers hold requests until the instances run.
         application.is_resuming |= application.stopped.is_some() && application.stopped != stopped;
         application.stopped = stopped;
+    }
+    if stopped == Some(Stopped::All) {
+        assigned::abort_commands(change, id, "the application was stopped");
     }
     versions::adopt_crons(change, id);
 }

@@ -77,6 +77,13 @@ fn cron_violations(state: &State, application: &Application, key: &CronKey, reco
     if !live_ids.eq(record.live.iter().copied()) {
         violations.push("lists the wrong active runs".to_owned());
     }
+    let commands = runs.iter().filter(|run| run.running_command().is_some()).map(|run| (&run.id, &run.version));
+    if !commands.eq(&record.commands) {
+        violations.push("lists the wrong running commands".to_owned());
+    }
+    if record.commands.values().any(|version| !application.versions.contains_key(version)) {
+        violations.push("runs a command in a release that was dropped".to_owned());
+    }
     let max_runs = CRON_RUNS_KEPT.saturating_add(record.live.len());
     if record.runs.len() > max_runs || record.fired.len() > CRON_FIRED_SPANS {
         violations.push("keeps too many runs or spans".to_owned());
@@ -122,7 +129,7 @@ fn run_violation(run: &CronRun) -> Option<String> {
     let has_message = !run.phase.is_final() || !run.words.is_empty();
     let is_start_valid = (run.attempts > 0) == run.begun.is_some();
     let is_counted = run.count > 0 && run.last_scheduled >= run.scheduled;
-    let has_runner = run.phase != RunPhase::Running || run.runner.is_some();
+    let has_runner = run.phase != RunPhase::Running || run.runner.is_some() != run.command.is_some();
 
     let is_consistent = has_message && is_start_valid && is_counted && has_runner;
     (!is_consistent).then(|| format!("run {} of a cron is inconsistent: {run:?}", run.id))

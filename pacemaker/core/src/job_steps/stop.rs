@@ -5,7 +5,7 @@ use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
 use common::instance::InstanceGoal;
 
-use crate::crons::versions;
+use crate::crons::{assigned, versions};
 use crate::definition::deleted::remember_deleted;
 use crate::instances::desired::{has_no_process, is_silent};
 use crate::instances::leases::is_leased;
@@ -123,6 +123,7 @@ fn set_goals_to_absent(change: &mut Transition<'_>, id: ApplicationId) {
     for number in versions {
         mark_version_absent(change, id, number);
     }
+    assigned::abort_commands(change, id, "the application is being deleted");
     versions::retire_crons(change, id, "the application is being deleted");
     end_runs(change, id);
 }

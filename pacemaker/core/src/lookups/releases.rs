@@ -38,6 +38,7 @@ pub(crate) fn is_removable(application: &Application, version: &Version) -> bool
             .all(|origin| *origin != version.number)
         && application.warm.map(|warm| warm.version) != number
         && !application.is_kept_for_point(version.number)
+        && application.crons.values().flat_map(|cron| cron.commands.values()).all(|used| *used != version.number)
 }
 
 /// The refusal for a package that does not exist, or that the user may not use.

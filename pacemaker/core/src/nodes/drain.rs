@@ -9,6 +9,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::mark_files_lost;
+use crate::crons::assigned::{commands_on, lose_commands_on};
 use crate::data::abort::cancel_orders_on;
 use crate::data::lost::lost_with;
 use crate::data::only_copies::{check_only_copies, only_copies};
@@ -22,6 +23,7 @@ use crate::lookups::data_owners;
 use crate::nodes::describe::{self, node_not_found};
 use crate::nodes::silence::{self, refresh_node_state};
 use crate::records::jobs::JobRecord;
+use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -116,6 +118,7 @@ impl LogCommand for RemoveNode {
         for job in builds.into_iter().flatten() {
             lose_builder(change, job, id);
         }
+        lose_commands_on(change, id);
 
         let record = change.state.nodes.get(&id).cloned();
         change.remove_node_record(id);
@@ -171,9 +174,15 @@ pub fn check_removal(state: &State, id: NodeId, now: Timestamp) -> Result<(), Re
     }
 
     let is_silent = node.silent.contains(&Role::Heart);
-    let runs_once = |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
-    if !is_silent && let Some(job) = node.builds.iter().filter_map(|job| state.jobs.get(job)).find(runs_once) {
+    if !is_silent && let Some(job) = jobs_with_commands(state, node).next() {
         return busy(format!("node {id} ({name}) runs commands of job {}: wait until they have finished", job.job.id));
+    }
+    if !is_silent && let Some(run) = commands_on(state, id).next() {
+        return busy(format!(
+            "node {id} ({name}) runs the command of the cron `{}`: \
+             wait until it has finished, or end it with `pm cron abort {}`",
+            run.cron, run.id
+        ));
     }
 
     if !node.is_draining && state.live_routers().any(|router| router.node.id == id) {
@@ -197,6 +206,14 @@ pub fn check_removal(state: &State, id: NodeId, now: Timestamp) -> Result<(), Re
     }
 
     Ok(())
+}
+
+/// The jobs whose one-off command or release commands are running on a node.
+pub fn jobs_with_commands<'a>(state: &'a State, node: &'a NodeRecord) -> impl Iterator<Item = &'a JobRecord> {
+    node.builds
+        .iter()
+        .filter_map(|job| state.jobs.get(job))
+        .filter(|job| matches!(job.step(), Some(StepName::Release | StepName::Run)))
 }
 
 pub(super) fn set_draining(change: &mut Transition<'_>, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {

@@ -1,7 +1,7 @@
 //! The records of web crons and their runs.
 //!
 //! ```text
-//! (slot due) Fire ──► Running ──► Succeeded | Failed | TimedOut | Lost | Replaced
+//! (slot due) Fire ──► Running ──► Succeeded | Failed | TimedOut | Lost | Replaced | Aborted
 //! (asked for) Waiting ─Claim─► Running        Failed, TimedOut, Lost with retries left ─► Backoff ─Claim─► Running
 //! (slot not run) Skipped, Missed: a record without a request
 //! ```
@@ -12,7 +12,7 @@ pub mod decision;
 pub mod index;
 pub mod shortages;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::{CronKey, CronSpec, MissedPolicy, Overlap};
 use common::id::{ApplicationId, InstanceId, NodeId, RunId, VersionNumber};
@@ -46,6 +46,9 @@ pub struct CronRecord {
     pub lost_until: Option<Timestamp>,
     /// The number of failed runs in a row until now.
     pub failures: u32,
+    /// The runs whose command is running on a node, each with its version. These versions must be kept.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub commands: BTreeMap<RunId, VersionNumber>,
 }
 
 /// How the current version's manifest wants a cron to run.
@@ -213,8 +216,11 @@ pub struct CronRun {
     pub retries: u32,
     /// How long the last attempt may take.
     pub timeout: Span,
-    /// The pacemaker that makes the last attempt.
+    /// The pacemaker that makes the last attempt. None once it has assigned the command to a node.
     pub runner: Option<NodeId>,
+    /// The command of the last attempt, if it was assigned to a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<CronCommand>,
     /// How the last attempt ended. None while it is running.
     pub result: Option<CronResult>,
     /// When the last attempt ended.
@@ -227,6 +233,17 @@ pub struct CronRun {
     pub status: Option<u16>,
     /// The result in one sentence. Empty if there is none yet.
     pub words: String,
+}
+
+/// The command of an attempt. It is part of its node's assignment while the attempt is running.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CronCommand {
+    /// The node that runs it, and has its log.
+    pub node: NodeId,
+    /// The number of its instance, which is not among the instances of the state.
+    pub instance: InstanceId,
+    /// The program and its arguments. The cron may be changed or removed while they run.
+    pub arguments: Vec<String>,
 }
 
 /// The phases of a run.
@@ -255,6 +272,8 @@ pub enum RunPhase {
     Skipped(SkipReason),
     /// There was no request: the slots passed undecided.
     Missed,
+    /// A user aborted it, or the application was stopped.
+    Aborted,
 }
 
 impl RunPhase {
@@ -268,7 +287,8 @@ impl RunPhase {
             | Self::Lost
             | Self::Replaced
             | Self::Skipped(_)
-            | Self::Missed => true,
+            | Self::Missed
+            | Self::Aborted => true,
         }
     }
 }
@@ -290,6 +310,11 @@ impl CronRun {
         self.phase == RunPhase::Running && self.attempts == attempt
     }
 
+    /// The command that a node is running for this run.
+    pub fn running_command(&self) -> Option<&CronCommand> {
+        if self.phase == RunPhase::Running { self.command.as_ref() } else { None }
+    }
+
     /// When the next attempt of a waiting run is due. Manual runs are due immediately.
     pub fn due(&self) -> Option<Timestamp> {
         match self.phase {
@@ -302,7 +327,8 @@ impl CronRun {
             | RunPhase::Lost
             | RunPhase::Replaced
             | RunPhase::Skipped(_)
-            | RunPhase::Missed => None,
+            | RunPhase::Missed
+            | RunPhase::Aborted => None,
         }
     }
 

@@ -13,6 +13,7 @@ use common::time::Span;
 use futures_util::future::BoxFuture;
 use http::Method;
 use node::dialer::Stream;
+use pacemaker_core::crons::assigned;
 use pacemaker_core::records::crons::decision::CronResult;
 use pacemaker_views::crons::calls::{CronCall, CronTarget};
 use pacemaker_views::routes::table::sleep_of;
@@ -82,6 +83,8 @@ pub(super) struct Stop {
 pub(super) enum Interruption {
     /// A newer run replaced it.
     Replaced,
+    /// The run was aborted.
+    Aborted,
     /// The attempt is considered lost, and the run continues with the next attempt, perhaps elsewhere.
     Superseded,
     /// The pacemaker is stopping.
@@ -93,6 +96,7 @@ impl Interruption {
     pub(super) fn message(self) -> &'static str {
         match self {
             Self::Replaced => "dropped: the next run replaced it before it had ended",
+            Self::Aborted => "dropped: the run was aborted",
             Self::Superseded => "dropped: it was considered lost, and the run continued without it",
             Self::Shutdown => "the result is unknown: the pacemaker that sent the request was stopped",
         }
@@ -151,10 +155,7 @@ impl CronCaller {
         let mut stopped = None;
         let (result, message) = match performed {
             Ok(Ok(verdict)) => verdict,
-            Ok(Err(_)) if is_command => {
-                let message = format!("it was stopped because it had not ended after {timeout}");
-                (CronResult::TimedOut, message)
-            }
+            Ok(Err(_)) if is_command => (CronResult::TimedOut, assigned::timeout_message(timeout)),
             Ok(Err(_)) => {
                 let message = timeout_message(progress.status, progress.instance, timeout);
                 (CronResult::TimedOut, message)

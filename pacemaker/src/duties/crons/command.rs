@@ -1,5 +1,5 @@
-//! One attempt of a cron that runs a command: a node's heart runs it in a separate instance, and its output goes to
-//! the run's log.
+//! Runs a cron's command over a connection to a heart, while the cluster or its hearts are too old for
+//! [assigned](super::assigned) commands. The command ends with the connection, and its output goes to the run's log.
 //!
 //! As with requests, nothing starts without [permission](super::permission). The heart waits for the first frame, and
 //! the permission is checked right before that frame is sent.
@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd};
-use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
 use common::id::NodeId;
 use common::launch;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::records::crons::decision::CronResult;
-use pacemaker_views::crons::calls::CronCall;
+use pacemaker_views::crons::commands::{add_variables, classify};
 use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -58,7 +57,7 @@ impl CronCaller {
         let mut tried = Vec::new();
         let mut refusal = None;
         loop {
-            let PreparedInstance { node, assigned } = match choose(&tried) {
+            let PreparedInstance { node, mut assigned } = match choose(&tried) {
                 Ok(chosen) => chosen,
                 Err(error) => {
                     let message = refusal.unwrap_or_else(|| error.to_string());
@@ -66,8 +65,9 @@ impl CronCaller {
                 }
             };
 
+            add_variables(&mut assigned, call.run, call.scheduled, call.attempt);
             let run = HeartRun {
-                assigned: with_variables(assigned, &call),
+                assigned,
                 command: arguments.clone(),
                 terminal: None,
                 keeps_output: false,
@@ -141,18 +141,6 @@ impl CronCaller {
     }
 }
 
-/// Passes on in variables what a request has in its headers.
-fn with_variables(mut assigned: AssignedInstance, call: &CronCall) -> AssignedInstance {
-    for (name, value) in [
-        ("PM_CRON_RUN", call.run.to_string()),
-        ("PM_CRON_SCHEDULED", call.scheduled.to_string()),
-        ("PM_CRON_ATTEMPT", call.attempt.to_string()),
-    ] {
-        assigned.env.insert(name.to_owned(), value);
-    }
-    assigned
-}
-
 /// An empty stream that ends with the token.
 fn empty_stream_until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::once(finished.cancelled_owned()).filter_map(|()| async { None })
@@ -176,7 +164,8 @@ async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
                         let line = format!("\n[{length} bytes were written; the first {BODY_KEPT_BYTES} are kept]");
                         log.line(line.as_bytes()).await;
                     }
-                    return classify(serde_json::from_slice(&content).ok());
+                    let unreadable = |_| RunEnd::failed("the node did not report how it ended");
+                    return classify(&serde_json::from_slice(&content).unwrap_or_else(unreadable));
                 }
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
             }
@@ -185,16 +174,4 @@ async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
 
     let message = "the result is unknown: the node that ran it stopped answering";
     (CronResult::Lost, message.to_owned())
-}
-
-fn classify(end: Option<RunEnd>) -> Verdict {
-    match end {
-        Some(RunEnd { code: Some(0), .. }) => (CronResult::Succeeded, "exit code 0".to_owned()),
-        Some(RunEnd { code: Some(code), .. }) => (CronResult::Failed, format!("exit code {code}")),
-        Some(RunEnd { message, .. }) => {
-            let message = message.unwrap_or_else(|| "it did not start".to_owned());
-            (CronResult::Failed, message)
-        }
-        None => (CronResult::Failed, "the node did not report how it ended".to_owned()),
-    }
 }

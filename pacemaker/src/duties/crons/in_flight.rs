@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::id::{NodeId, RunId};
 use common::time::{Span, Timestamp};
 use pacemaker_core::crons::reports;
-use pacemaker_core::records::crons::decision::{CronReport, CronResult};
+use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
 use pacemaker_core::records::crons::{CronRun, RunPhase};
 use pacemaker_raft::Replica;
 use pacemaker_views::crons::views::cron_run;
@@ -15,7 +15,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop};
+use super::assigned::{AssignOutcome, CommandAssigner};
+use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop, Verdict};
 use super::reports::{PendingReport, Reporter};
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
@@ -39,6 +40,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct InFlight {
     caller: CronCaller,
+    assigner: CommandAssigner,
     metrics: Metrics,
     reporter: Reporter,
     tasks: JoinSet<()>,
@@ -66,13 +68,18 @@ impl RunningAttempt {
 
 impl InFlight {
     /// Creates the set of in-flight attempts and the receiver of their reports.
-    pub(super) fn new(caller: CronCaller, metrics: Metrics) -> (Self, mpsc::Receiver<PendingReport>) {
+    pub(super) fn new(
+        caller: CronCaller,
+        assigner: CommandAssigner,
+        metrics: Metrics,
+    ) -> (Self, mpsc::Receiver<PendingReport>) {
         let (reporter, reports) = Reporter::new(TOTAL_MAX);
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let max_by_files = files.saturating_sub(FILES_RESERVED) / FILES_PER_ATTEMPT;
 
         let in_flight = Self {
             caller,
+            assigner,
             metrics,
             reporter,
             tasks: JoinSet::new(),
@@ -96,12 +103,28 @@ impl InFlight {
         let run = attempt.call.run;
         let number = attempt.call.attempt;
         let caller = self.caller.clone();
+        let assigner = self.assigner.clone();
         let reporter = self.reporter.clone();
         let metrics = self.metrics.clone();
 
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut stopped) = oneshot::channel();
         let performing = async move {
-            if let Some(report) = perform(&caller, &metrics, attempt, stopped).await {
+            let outcome = tokio::select! {
+                biased;
+                outcome = assigner.assign(&attempt.call) => outcome,
+                _ = &mut stopped => return,
+            };
+
+            let report = match outcome {
+                AssignOutcome::Done => None,
+                AssignOutcome::NotAssigned => perform(&caller, &metrics, attempt, stopped).await,
+                AssignOutcome::Refused(reason) => {
+                    metrics.cron_runs.get_or_create(&CronLabel { outcome: result_name(CronResult::Failed) }).inc();
+                    let grant = CronGrant { run, attempt: number };
+                    Some(unsent_report(grant, caller.wall.now(), (CronResult::Failed, reason)))
+                }
+            };
+            if let Some(report) = report {
                 reporter.report(report).await;
             }
         };
@@ -160,16 +183,7 @@ impl InFlight {
 
         for (run, attempt) in orphans {
             tracing::info!(%run, attempt, "did not send a cron run: it was recorded too late");
-            let report = CronReport {
-                run,
-                attempt,
-                instance: None,
-                status: None,
-                ended: now,
-                duration: Span(0),
-                result: CronResult::Lost,
-                words: NOT_SENT.to_owned(),
-            };
+            let report = unsent_report(CronGrant { run, attempt }, now, (CronResult::Lost, NOT_SENT.to_owned()));
             let reporter = self.reporter.clone();
             let reporting = async move { reporter.report(report).await };
             self.spawn(run, attempt, None, reporting);
@@ -228,24 +242,37 @@ impl InFlight {
 
 /// Why a current attempt must be dropped, according to the state of its run.
 fn end_reason(run: Option<&CronRun>, attempt: u32, me: NodeId) -> Option<Interruption> {
-    let run = run.filter(|run| run.attempts == attempt && run.runner == Some(me));
+    let run = run.filter(|run| run.attempts == attempt && (run.runner == Some(me) || run.command.is_some()));
     match run.map(|run| run.phase) {
         None => Some(Interruption::Superseded),
         Some(RunPhase::Replaced) => Some(Interruption::Replaced),
+        Some(RunPhase::Aborted) => Some(Interruption::Aborted),
         Some(_) => None,
     }
 }
 
 /// The name of a result in the metrics.
 fn label_of(ended: &AttemptResult) -> CronLabel {
-    let outcome = match (ended.stopped, ended.result) {
-        (Some(Interruption::Replaced), _) => "replaced",
-        (_, CronResult::Succeeded) => "succeeded",
-        (_, CronResult::Failed) => "failed",
-        (_, CronResult::TimedOut) => "timed_out",
-        (_, CronResult::Lost) => "lost",
+    let outcome = match ended.stopped {
+        Some(Interruption::Replaced) => "replaced",
+        Some(Interruption::Aborted) => "aborted",
+        Some(Interruption::Superseded | Interruption::Shutdown) | None => result_name(ended.result),
     };
     CronLabel { outcome }
+}
+
+pub(super) fn result_name(result: CronResult) -> &'static str {
+    match result {
+        CronResult::Succeeded => "succeeded",
+        CronResult::Failed => "failed",
+        CronResult::TimedOut => "timed_out",
+        CronResult::Lost => "lost",
+    }
+}
+
+/// The report of an attempt that never reached an instance or a node.
+fn unsent_report(CronGrant { run, attempt }: CronGrant, ended: Timestamp, (result, words): Verdict) -> CronReport {
+    CronReport { run, attempt, instance: None, status: None, ended, duration: Span(0), result, words }
 }
 
 /// Makes an attempt, and returns its report; none if the state already says how it ended.
@@ -263,7 +290,7 @@ async fn perform(
     let label = label_of(&ended);
     let outcome = label.outcome;
     metrics.cron_runs.get_or_create(&label).inc();
-    if matches!(ended.stopped, Some(Interruption::Replaced | Interruption::Superseded)) {
+    if matches!(ended.stopped, Some(Interruption::Replaced | Interruption::Aborted | Interruption::Superseded)) {
         return None;
     }
 

@@ -15,6 +15,7 @@ use pacemaker_core::command::{Command, DrainForShutdown, DrainNode, ReadmitNode,
 use pacemaker_core::data::only_copies::{check_only_copies, only_copies};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::nodes::drain;
+use pacemaker_views::commands;
 use pacemaker_views::data::moves::draining;
 use pacemaker_views::nodes::shutdown;
 
@@ -61,6 +62,7 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
         instances: instances as u64,
         data,
         is_moving_data: api.read(|state| draining::is_moving_data_from(state, id)),
+        commands: api.read(|state| commands::running_on(state, id)),
         certificate_expires: certificate_expires(&api, id),
     })
 }

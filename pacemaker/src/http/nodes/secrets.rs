@@ -24,7 +24,7 @@ struct Environment<'a> {
 /// Resolves the references to the application in each environment. Then opens the secrets for the node that the
 /// assignment is for, or masks them for people.
 pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sealer) -> ApiResult<Assignment> {
-    for instance in &mut assignment.instances {
+    for instance in assignment.all_instances_mut() {
         references::resolve_application(&mut instance.env, &instance.secrets, &instance.subject.urls);
     }
     for build in &mut assignment.builds {
@@ -43,7 +43,8 @@ pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sea
 }
 
 fn environments(assignment: &mut Assignment) -> impl Iterator<Item = Environment<'_>> {
-    let instances = assignment.instances.iter_mut().map(|instance| Environment {
+    let commands = assignment.commands.iter_mut().map(|command| &mut command.instance);
+    let instances = assignment.instances.iter_mut().chain(commands).map(|instance| Environment {
         env: &mut instance.env,
         secrets: &mut instance.secrets,
         services: &mut instance.services,
@@ -61,7 +62,7 @@ fn one_off_commands(assignment: &mut Assignment) -> impl Iterator<Item = &mut Se
 }
 
 fn cron_keys(assignment: &mut Assignment) -> impl Iterator<Item = &mut Secret> {
-    assignment.instances.iter_mut().filter_map(|instance| instance.cron_key.as_mut())
+    assignment.all_instances_mut().filter_map(|instance| instance.cron_key.as_mut())
 }
 
 fn open_secrets(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {

@@ -148,7 +148,9 @@ impl InstanceLogs {
         self.replica.read(|state| {
             let may_have_had_instance = state.applications().get(&application).is_some_and(|application| {
                 let gone = &application.gone;
-                gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|instance| instance.node == node)
+                // The commands of crons leave logs too, and are not among the instances.
+                let has_crons = !application.crons.is_empty();
+                has_crons || gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|instance| instance.node == node)
             });
             may_have_had_instance
                 || state

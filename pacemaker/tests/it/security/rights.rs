@@ -246,6 +246,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", crons::RUNS.path, User(Viewer)),
     ("post", crons::RUNS.path, User(Developer)),
     ("get", crons::RUN.path, User(Viewer)),
+    ("post", crons::ABORT.path, User(Developer)),
     ("get", crons::RUN_LOG.path, User(Viewer)),
     ("get", tokens::LIST.path, Anywhere(Viewer)),
     ("post", tokens::CREATE.path, USER_OR_PACEMAKER),

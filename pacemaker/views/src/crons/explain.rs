@@ -55,7 +55,8 @@ fn cron_problem(state: &State, record: &CronRecord) -> Option<String> {
         | RunPhase::Failed
         | RunPhase::TimedOut
         | RunPhase::Lost
-        | RunPhase::Replaced => None,
+        | RunPhase::Replaced
+        | RunPhase::Aborted => None,
     }
 }
 

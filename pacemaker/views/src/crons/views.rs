@@ -1,5 +1,6 @@
 //! Crons and their runs as the API shows them.
 
+use std::cmp::Reverse;
 use std::ops::Bound;
 
 use common::api::{CRON_FAILURES_SHOWN, CronRunState, CronRunView, CronTrigger, CronView, FailingCron};
@@ -7,11 +8,15 @@ use common::application::{CronKey, CronSpec, MissedPolicy, Overlap};
 use common::id::{ApplicationId, RunId};
 use common::time::Timestamp;
 use pacemaker_core::State;
+use pacemaker_core::crons::assigned::{commands_of, is_node_silent};
 use pacemaker_core::crons::specs::cron_spec;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::crons::{CronRecord, CronRun, RunPhase};
 
 use crate::crons::slots::next_open;
+
+/// The ended commands whose output is shown with that of an application's instances.
+const ENDED_COMMANDS_SHOWN: usize = 3;
 
 /// A cron's record and its definition.
 #[derive(Clone, Copy)]
@@ -32,7 +37,24 @@ pub fn cron_runners(state: &State) -> impl Iterator<Item = common::id::NodeId> {
 
 /// A run as the API shows it.
 pub fn cron_run_view(state: &State, run: RunId) -> Option<CronRunView> {
-    Some(run_view(state.cron_runs().get(&run)?))
+    Some(run_view(state, state.cron_runs().get(&run)?))
+}
+
+/// The runs of an application whose command is running, and the last few whose command has ended, oldest first.
+pub fn recent_commands(state: &State, application: &Application) -> Vec<CronRunView> {
+    let has_ended = |run: &&CronRun| run.command.is_some() && run.phase != RunPhase::Running;
+    let mut runs: Vec<&CronRun> = Vec::new();
+    for record in application.crons.values() {
+        // Only the newest runs are examined, because an application may have thousands.
+        let newest = record.runs.iter().rev().take(ENDED_COMMANDS_SHOWN.saturating_add(record.live.len()));
+        runs.extend(newest.filter_map(|run| state.cron_runs().get(run)).filter(has_ended));
+    }
+    runs.sort_by_key(|run| Reverse(run.ended));
+    runs.truncate(ENDED_COMMANDS_SHOWN);
+
+    runs.extend(commands_of(state, application));
+    runs.sort_by_key(|run| run.id);
+    runs.into_iter().map(|run| run_view(state, run)).collect()
 }
 
 /// The crons that match `text`: either `TYPE/NAME`, or a bare name, which matches in every instance type.
@@ -180,7 +202,13 @@ fn has_failed(phase: RunPhase) -> bool {
     matches!(phase, RunPhase::Failed | RunPhase::TimedOut | RunPhase::Lost)
 }
 
-fn run_view(run: &CronRun) -> CronRunView {
+fn run_view(state: &State, run: &CronRun) -> CronRunView {
+    let command = run.command.as_ref();
+    let outcome = match run.running_command() {
+        Some(command) if is_node_silent(state, command) => format!("node {} does not answer", command.node),
+        Some(_) | None => run.words.clone(),
+    };
+
     CronRunView {
         id: run.id,
         application: run.application,
@@ -193,21 +221,23 @@ fn run_view(run: &CronRun) -> CronRunView {
             RunPhase::Running => CronRunState::Running,
             RunPhase::Backoff { .. } => CronRunState::Backoff,
             RunPhase::Succeeded => CronRunState::Succeeded,
-            RunPhase::Failed => CronRunState::Failed,
+            // Released clients could not read another state.
+            RunPhase::Failed | RunPhase::Aborted => CronRunState::Failed,
             RunPhase::TimedOut => CronRunState::TimedOut,
             RunPhase::Lost => CronRunState::Lost,
             RunPhase::Replaced => CronRunState::Replaced,
             RunPhase::Skipped(_) => CronRunState::Skipped,
             RunPhase::Missed => CronRunState::Missed,
         },
+        is_aborted: run.phase == RunPhase::Aborted,
         attempts: run.attempts,
         started: run.begun,
         ended: run.ended,
         duration: run.duration,
-        instance: run.instance,
-        node: run.runner,
+        instance: command.map(|command| command.instance).or(run.instance),
+        node: command.map(|command| command.node).or(run.runner),
         status: run.status,
-        outcome: run.words.clone(),
+        outcome,
         count: run.count,
         last_scheduled: run.last_scheduled,
     }

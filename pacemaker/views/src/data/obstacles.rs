@@ -2,14 +2,24 @@
 
 use common::id::JobId;
 use pacemaker_core::State;
+use pacemaker_core::crons::assigned::commands_of;
 use pacemaker_core::data::abort::order_of_job;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::managed_servers::{self, ServerState};
 use pacemaker_core::lookups::{service_kinds, takeovers};
 use pacemaker_core::records::backups::orders::{OrderKind, OrderStage};
+use pacemaker_core::records::crons::CronRun;
 use pacemaker_core::records::jobs::DataJob;
 
 use crate::data::{backups, moves, restores};
+
+/// The run of a cron that a move waits for before it stops the application, because that would end its command.
+pub fn cron_before_move<'a>(state: &'a State, due: &DueOrder) -> Option<&'a CronRun> {
+    if due.order.moves()?.is_takeover {
+        return None;
+    }
+    commands_of(state, state.applications().get(&due.application)?).next()
+}
 
 /// The machine or server without which an order cannot proceed, and what to do about it.
 pub fn blocker_of(state: &State, due: &DueOrder) -> Option<String> {
@@ -74,6 +84,12 @@ fn describe_data_job(state: &State, job: &DataJob) -> String {
 
     if backups::waits_for_set(state, &due) {
         return "waiting for other services of the set".to_owned();
+    }
+
+    if due.order.stage.is_none()
+        && let Some(CronRun { id, cron, .. }) = cron_before_move(state, &due)
+    {
+        return format!("waiting for run {id} of the cron `{cron}` to finish; `pm cron abort {id}` ends it");
     }
 
     match (due.order.moves(), due.order.stage, due.order.source()) {

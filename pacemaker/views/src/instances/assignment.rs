@@ -29,6 +29,7 @@ use pacemaker_core::services::service_credentials;
 use pacemaker_core::toolchains::servers;
 
 use crate::crons::calls;
+use crate::crons::commands::assigned_commands;
 use crate::log_drains::assigned_log_drains;
 use crate::network::{firewall, peers};
 use crate::{definition, isolation, kept_paths, services, toolchains, workspaces};
@@ -69,6 +70,7 @@ pub fn assignment(state: &State, node: NodeId, term: u64) -> Option<Assignment> 
             .filter_map(|instance| assigned_instance(state, instance))
             .collect(),
         builds: record.builds.iter().filter_map(|job| assigned_build(state, *job)).collect(),
+        commands: assigned_commands(state, node),
         deleted_applications: record.deleted_applications.clone(),
         deleted_directories: record.deleted_directories.clone(),
         log_drains: assigned_log_drains(state, node),

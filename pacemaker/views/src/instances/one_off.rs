@@ -210,34 +210,46 @@ fn one_off_of(
     });
 
     let assigned = node.and_then(|node| {
-        assignment::instance_of(
-            state,
-            application,
-            version,
-            spec,
-            PlacedInstance { id, goal: InstanceGoal::Running, node: node.node.id, confinement },
-        )
+        let placed = PlacedInstance { id, goal: InstanceGoal::Running, node: node.node.id, confinement };
+        command_instance(state, TypeRef { application, version, spec }, placed)
     });
 
-    let Some((node, mut assigned)) = node.zip(assigned) else {
+    let Some((node, assigned)) = node.zip(assigned) else {
         if confinement != Confinement::NONE {
             check_isolation(state, spec)?;
         }
         return Err(RejectionCode::NotOffered
             .with(format!("no node can run `{}` of `{name}` now: `pm why {name}` explains why", spec.name)));
     };
+    Ok((node.node.id, assigned))
+}
 
-    // The instance gets no requests, and does not count as an instance of its type.
+/// The instance for a command whose node has already been chosen.
+pub(crate) fn one_off_on(
+    state: &State,
+    type_ref: TypeRef<'_>,
+    id: InstanceId,
+    node: NodeId,
+) -> Option<AssignedInstance> {
+    let confinement = confinement::confinement(state, type_ref.application, type_ref.version);
+    command_instance(state, type_ref, PlacedInstance { id, goal: InstanceGoal::Running, node, confinement })
+}
+
+/// An instance that gets no requests, and does not count as an instance of its type.
+fn command_instance(state: &State, type_ref: TypeRef<'_>, placed: PlacedInstance) -> Option<AssignedInstance> {
+    let TypeRef { application, version, spec } = type_ref;
+    let mut assigned = assignment::instance_of(state, application, version, spec, placed)?;
+
     assigned.standalone = true;
     assigned.exclusive = false;
     assigned.network = peers::network_of_command(
         state,
-        node.node.id,
-        TypeRef { application, version, spec },
-        confinement,
+        placed.node,
+        type_ref,
+        placed.confinement,
         &mut services::service_credentials(version),
     );
-    Ok((node.node.id, assigned))
+    Some(assigned)
 }
 
 /// A copy of a running instance under another number, for a command next to it.

@@ -58,7 +58,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         buckets [BUCKET UNKNOWN]
         certificates [ADD REMOVE SET_AUTHORITY]
         cluster_backups [LIST ACCEPT_RISK]
-        crons [SUSPEND RESUME]
+        crons [SUSPEND RESUME ABORT]
         dns [SET REMOVE]
         domains [CHECK]
         git [RECEIVE]

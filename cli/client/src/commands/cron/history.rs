@@ -82,7 +82,7 @@ fn row(run: &CronRunView) -> Vec<String> {
         run.id.to_string(),
         printable(&run.cron),
         describe_scheduled_time(run),
-        variant_name(&run.state),
+        if run.is_aborted { "aborted".to_owned() } else { variant_name(&run.state) },
         lateness(run).map_or_else(|| "-".to_owned(), Span::rounded),
         run.duration.map_or_else(|| "-".to_owned(), Span::rounded),
         run.attempts.to_string(),

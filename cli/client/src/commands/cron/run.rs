@@ -1,4 +1,4 @@
-//! `pm cron run`: runs a cron now, and waits for its outcome.
+//! `pm cron run` and `pm cron follow`: run a cron now, and wait for the outcome of a run.
 //!
 //! The run belongs to the cluster: whatever happens here, it continues there.
 
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::api::{CronRunState, CronRunView};
+use common::id::RunId;
 use common::text::shell_word;
 use host::printable;
 use tokio::time::Instant;
@@ -52,18 +53,15 @@ pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     if arguments.detach {
         return connection.print(&started, |started| {
             format!(
-                "Started run {} of `{}`; `pm cron history {} {}` shows its outcome.",
-                started.id,
-                started.cron,
-                application_argument,
-                shell_word(&target.name)
+                "Started run {} of `{}`; `pm cron follow {}` shows its output and outcome.",
+                started.id, started.cron, started.id
             )
         });
     }
 
     connection.progress.spin(&action);
     let ended = tokio::select! {
-        ended = wait(connection, started, &action) => ended?,
+        ended = wait(connection, started, &action, None) => ended?,
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
             return Err(match interrupted {
@@ -81,13 +79,77 @@ pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     connection.print(&ended, |ended| human(ended, &response))
 }
 
-/// Polls until the run has ended.
-async fn wait(connection: &Connection, mut run: CronRunView, action: &str) -> CommandResult<CronRunView> {
+/// Prints the output of a run until it has ended.
+pub(super) async fn follow(connection: &Connection, id: RunId) -> CommandResult {
+    let action = format!("finish run {id}");
+    let run = connection.client.cron_run(id).await.map_err(connection.failed(format!("follow run {id}")))?;
+
+    let mut printer = OutputPrinter::default();
+    let ended = wait(connection, run, &action, Some(&mut printer)).await?;
+    printer.print_new(connection, &ended).await?;
+    if let Some(error) = printer.read_error {
+        connection.warn(format!("the output may be incomplete: {}", connection.failed(&action)(error).reason));
+    }
+
+    if ended.state != CronRunState::Succeeded {
+        return Err(CommandError::new(code::CRON_FAILED, action, failure_reason(&ended)));
+    }
+    connection.print(&ended, |ended| human(ended, ""))
+}
+
+/// Prints each part of a run's output once.
+#[derive(Default)]
+struct OutputPrinter {
+    /// The attempt whose output is being printed. Each attempt has its own log.
+    attempt: u32,
+    offset: u64,
+    /// Why the last read failed. The node may only be restarting, so the next read tries again.
+    read_error: Option<pacemaker_client::Error>,
+}
+
+impl OutputPrinter {
+    async fn print_new(&mut self, connection: &Connection, run: &CronRunView) -> CommandResult {
+        if connection.output.is_json() {
+            return Ok(());
+        }
+        if self.attempt != run.attempts {
+            *self = Self { attempt: run.attempts, ..Self::default() };
+        }
+
+        self.read_error = None;
+        loop {
+            let chunk = match connection.client.cron_run_log(run.id, self.offset).await {
+                Ok(chunk) => chunk,
+                Err(error) => {
+                    self.read_error = Some(error);
+                    return Ok(());
+                }
+            };
+
+            connection.output.bytes(&chunk.bytes)?;
+            self.offset = chunk.next_offset;
+            if chunk.is_end || chunk.bytes.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Polls until the run has ended, and prints its output meanwhile if there is a printer.
+async fn wait(
+    connection: &Connection,
+    mut run: CronRunView,
+    action: &str,
+    mut printer: Option<&mut OutputPrinter>,
+) -> CommandResult<CronRunView> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut attempts = 0;
 
     while !run.state.is_final() {
+        if let Some(printer) = &mut printer {
+            printer.print_new(connection, &run).await?;
+        }
         if run.state == CronRunState::Backoff && run.attempts > attempts {
             attempts = run.attempts;
             connection.inform(&format!("attempt {attempts} failed: {}; trying again", run.outcome));
@@ -141,22 +203,24 @@ fn human(run: &CronRunView, response: &str) -> String {
 
 /// `application` is the application as an argument of `pm`.
 fn failure(run: &CronRunView, response: String, action: &str, application: &str) -> CommandError {
-    let tries = match run.attempts {
-        0 | 1 => String::new(),
-        tries => format!(" after {tries} attempts"),
-    };
-
-    let mut error = CommandError::new(
-        code::CRON_FAILED,
-        action,
-        format!("run {} {}{tries}: {}", run.id, describe_failure(run.state), run.outcome),
-    )
-    .next(format!(
+    let mut error = CommandError::new(code::CRON_FAILED, action, failure_reason(run)).next(format!(
         "`pm cron log {}` shows the whole response, and `pm logs {application}` the application's output",
         run.id
     ));
     error.output = response;
     error
+}
+
+fn failure_reason(run: &CronRunView) -> String {
+    if run.is_aborted {
+        return format!("run {} was {}", run.id, run.outcome);
+    }
+
+    let tries = match run.attempts {
+        0 | 1 => String::new(),
+        tries => format!(" after {tries} attempts"),
+    };
+    format!("run {} {}{tries}: {}", run.id, describe_failure(run.state), run.outcome)
 }
 
 /// Describes how an unsuccessful run ended.
@@ -203,7 +267,7 @@ fn add_hint(error: CommandError, arguments: &RunArguments, application: &str) ->
 #[cfg(test)]
 mod tests {
     use common::api::CronTrigger;
-    use common::id::{ApplicationId, RunId};
+    use common::id::ApplicationId;
     use common::time::{Span, Timestamp};
 
     use super::*;
@@ -217,6 +281,7 @@ mod tests {
             scheduled: Timestamp(0),
             trigger: CronTrigger::Manual,
             state,
+            is_aborted: false,
             attempts: 2,
             started: None,
             ended: None,

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use common::api::NodeView;
 use common::api::nodes::{DRAIN, StoredData};
+use common::api::runs::RunningCommand;
 use common::id::NodeId;
 use common::node::{NodeState, Role};
 use common::time::Span;
+use host::printable;
 use tokio::time::Instant;
 
 use super::{fetch_node, suggest_list};
@@ -89,7 +91,7 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
     }
 
     connection.print(&node_view, |node_view| {
-        if node_view.instances == 0 && !node_view.is_moving_data {
+        if is_empty(node_view) {
             let router = if node_view.node.description.roles.contains(&Role::Router) {
                 " Its router still serves requests, but tells load balancers on /healthz to send them elsewhere."
             } else {
@@ -100,12 +102,30 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
                  `pm node remove {node}` removes it from the cluster."
             )
         } else {
-            format!(
+            let mut text = format!(
                 "Draining node {node}: {} to move. `pm node show {node}` shows how many are left.",
                 instances(node_view.instances)
-            )
+            );
+            for command in &node_view.commands {
+                text.push_str(&format!("\nIt is {}.", describe_wait(command)));
+            }
+            text
         }
     })
+}
+
+fn is_empty(node_view: &NodeView) -> bool {
+    node_view.instances == 0 && !node_view.is_moving_data && node_view.commands.is_empty()
+}
+
+fn describe_wait(command: &RunningCommand) -> String {
+    printable(&format!(
+        "waiting for {} of `{}`: `{}` shows its output, and `{}` ends it",
+        command.describe(),
+        command.application,
+        command.follow_command(),
+        command.abort_command()
+    ))
 }
 
 /// Describes the move of data off the node. The data stays if no other node can take it, or if a pacemaker is too old
@@ -136,6 +156,7 @@ fn interruption(node: NodeId, action: &str) -> CommandError {
 async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut remaining = None;
+    let mut named_commands: Vec<RunningCommand> = Vec::new();
     let mut last_progress = Instant::now();
     let mut last_contact = Instant::now();
 
@@ -150,7 +171,7 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
         };
         last_contact = Instant::now();
 
-        if node_view.instances == 0 && !node_view.is_moving_data {
+        if is_empty(&node_view) {
             return Ok(node_view);
         }
         if node_view.node.state == NodeState::Down && node_view.silent_for.is_none_or(|silent| silent > DEAD_AFTER) {
@@ -161,11 +182,17 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
             return Err(CommandError::failed(action, "another user canceled this with `pm node undrain`"));
         }
 
+        for command in node_view.commands.iter().filter(|command| !named_commands.contains(*command)) {
+            connection.inform(&describe_wait(command));
+        }
+        named_commands.clone_from(&node_view.commands);
+
+        let has_more_to_move = node_view.instances > 0 || node_view.is_moving_data;
         if remaining != Some(node_view.instances) {
             remaining = Some(node_view.instances);
             last_progress = Instant::now();
             connection.inform(&format!("{} left on node {node}", instances(node_view.instances)));
-        } else if last_progress.elapsed() > STALLED_AFTER {
+        } else if has_more_to_move && last_progress.elapsed() > STALLED_AFTER {
             last_progress = Instant::now();
             if node_view.is_moving_data {
                 connection.inform(

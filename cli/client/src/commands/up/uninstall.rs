@@ -100,7 +100,8 @@ async fn leaving_nodes(servers: &[Server<'_>], connection: Option<&Connection>) 
             return Err(refusal().next("log in to the cluster, so that the node can leave it, or name all servers"));
         };
         let view = connection.get(&nodes::VIEW, *id, ACTION).await?;
-        if *state != NodeState::Draining || view.instances > 0 || !view.data.is_empty() {
+        let is_empty = view.instances == 0 && view.data.is_empty() && view.commands.is_empty();
+        if *state != NodeState::Draining || !is_empty {
             return Err(refusal().next(format!("run `pm node drain {id}` first, or name all servers")));
         }
     }

@@ -4,7 +4,7 @@ use crate::fields::empty_state;
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::crons::{LIST, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND};
+use common::api::crons::{ABORT, LIST, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND};
 use common::api::{CronRequest, CronRunState, CronRunView, CronView, NoQuery};
 use common::id::{ApplicationId, RunId};
 use maud::{Markup, html};
@@ -26,6 +26,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/crons/suspend", form(suspend))
         .route("/apps/{application}/crons/resume", form(resume))
         .route("/apps/{application}/runs/{run}", page(show_run))
+        .route("/apps/{application}/runs/{run}/abort", form(abort))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResult<Page> {
@@ -123,6 +124,10 @@ fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
 }
 
 fn run_state(run: &CronRunView) -> Markup {
+    if run.is_aborted {
+        return html! { (state(Tone::Odd, "Aborted")) small { (run.outcome) } };
+    }
+
     let tone = match run.state {
         CronRunState::Waiting | CronRunState::Running | CronRunState::Backoff => Tone::Busy,
         CronRunState::Succeeded => Tone::Good,
@@ -169,6 +174,12 @@ async fn show_run(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQ
                 @if let Some(status) = run.status { dt { "HTTP status" } dd { (status) } }
                 dt { "Attempts" } dd { (run.attempts) }
             }
+            @if app.may_change() && !run.state.is_final() {
+                form method="post" action=(app.path(&format!("/runs/{}/abort", run.id))) {
+                    (confirmation(&format!("Abort run {} of {}? It is not retried.", run.id, run.cron)))
+                    button .quiet { "Abort" }
+                }
+            }
             @match &read_error {
                 Some(reason) => p .note { "Could not read the output: " (reason) },
                 None => (viewer(&rendered, None, "No output.")),
@@ -180,6 +191,11 @@ async fn show_run(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQ
 async fn run(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     let run = visitor.change(&START, id, &cron).await?;
     redirect(format!("/apps/{id}/runs/{}", run.id))
+}
+
+async fn abort(visitor: Visitor, (id, run): (ApplicationId, RunId), _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&ABORT, run, &()).await?;
+    redirect(format!("/apps/{id}/runs/{run}"))
 }
 
 async fn suspend(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {

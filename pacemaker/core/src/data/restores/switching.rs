@@ -11,6 +11,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use crate::crons::assigned::interrupt_commands;
 use crate::data::backups::plans::backups_mut;
 use crate::data::backups::sets;
 use crate::data::jobs::{self, DueOrder};
@@ -116,6 +117,7 @@ pub(crate) fn set_stage(change: &mut Transition<'_>, id: ApplicationId, service:
         application.is_resuming = true;
         // Running commands would continue to write to the old files, and report success.
         end_runs(change, id);
+        interrupt_commands(change, id);
     }
 }
 

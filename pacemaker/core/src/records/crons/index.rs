@@ -21,6 +21,9 @@ pub struct CronIndex {
     pub running: BTreeMap<ApplicationId, u64>,
     /// Running attempts, by the pacemaker that makes them.
     pub runners: BTreeMap<NodeId, BTreeSet<RunId>>,
+    /// Running attempts whose command was assigned, by the node that runs it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub commands: BTreeMap<NodeId, BTreeSet<RunId>>,
     /// The number of runs that wait, back off or are running.
     pub live: u64,
 }
@@ -43,6 +46,9 @@ impl CronIndex {
         *running = running.saturating_add(1);
         if let Some(runner) = run.runner {
             self.runners.entry(runner).or_default().insert(run.id);
+        }
+        if let Some(command) = &run.command {
+            self.commands.entry(command.node).or_default().insert(run.id);
         }
     }
 
@@ -71,13 +77,20 @@ impl CronIndex {
             }
         }
 
-        if let Some(runner) = run.runner
-            && let Some(runs) = self.runners.get_mut(&runner)
-        {
-            runs.remove(&run.id);
-            if runs.is_empty() {
-                self.runners.remove(&runner);
-            }
+        if let Some(runner) = run.runner {
+            remove_from_node(&mut self.runners, runner, run.id);
+        }
+        if let Some(command) = &run.command {
+            remove_from_node(&mut self.commands, command.node, run.id);
+        }
+    }
+}
+
+fn remove_from_node(runs_by_node: &mut BTreeMap<NodeId, BTreeSet<RunId>>, node: NodeId, run: RunId) {
+    if let Some(runs) = runs_by_node.get_mut(&node) {
+        runs.remove(&run);
+        if runs.is_empty() {
+            runs_by_node.remove(&node);
         }
     }
 }

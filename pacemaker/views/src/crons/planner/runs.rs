@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{NodeId, RunId};
 use common::time::Timestamp;
 use pacemaker_core::State;
+use pacemaker_core::crons::assigned::is_node_silent;
 use pacemaker_core::crons::reports;
 use pacemaker_core::crons::runs::may_claim_cron_run;
 use pacemaker_core::records::crons::CronRun;
@@ -16,7 +17,7 @@ impl CronPlanner {
     /// Gives up attempts whose pacemaker is gone, or whose report is long overdue.
     ///
     /// The wall clock may have been set forward, or this leader may have been paused. So an attempt that seems overdue
-    /// gets its timeout once more, from the time at which that was noticed.
+    /// gets its timeout once more, from the time at which that was noticed, unless its command is on a silent node.
     pub(super) fn give_up_lost(
         &mut self,
         new_plan: &mut CronPlanBuilder<'_>,
@@ -48,7 +49,10 @@ impl CronPlanner {
             .suspects
             .iter()
             .filter(|&(id, suspect)| {
-                state.cron_runs().get(id).is_some_and(|run| wall.since(suspect.since) >= run.timeout)
+                state.cron_runs().get(id).is_some_and(|run| {
+                    let is_silent = run.running_command().is_some_and(|command| is_node_silent(state, command));
+                    is_silent || wall.since(suspect.since) >= run.timeout
+                })
             })
             .map(|(id, suspect)| (*id, suspect.attempt));
         for (run, attempt) in orphans.into_iter().chain(lost) {

@@ -1,0 +1,146 @@
+//! Assigns the commands of crons to nodes, and records how they ended.
+//!
+//! An assigned command needs no pacemaker while it runs. While the cluster or its hearts are too old for that, a
+//! command runs [over a connection](super::command) instead.
+
+use std::time::Duration;
+
+use common::assignment::HeartReport;
+use common::id::NodeId;
+use common::launch;
+use common::protocol::Feature;
+use common::time::Timestamp;
+use pacemaker_core::State;
+use pacemaker_core::command::{AssignCronCommand, Command, Outcome, Rejection, RejectionCode, ReportCronRuns};
+use pacemaker_core::crons::assigned::must_wait_for_files;
+use pacemaker_core::limits::CRON_REPORTS_MAX;
+use pacemaker_core::records::crons::decision::{CronGrant, CronReport};
+use pacemaker_raft::Proposer;
+use pacemaker_views::crons::calls::CronCall;
+use pacemaker_views::crons::commands::ended_commands;
+
+use super::RETRY_DELAY;
+use crate::leader::Leader;
+use crate::nodes::one_off::OneOffs;
+
+/// How long to wait for a heart's report before another node is tried. A new leader has no reports yet, and a busy
+/// machine sends them late.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The dependencies for assigning commands. Clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct CommandAssigner {
+    pub(super) proposer: Proposer,
+    pub(super) leader: Leader,
+    pub(super) one_offs: OneOffs,
+}
+
+/// The outcome of trying to assign an attempt.
+#[derive(Debug)]
+pub(super) enum AssignOutcome {
+    /// A node has the command, or the attempt has ended meanwhile.
+    Done,
+    /// This pacemaker must make the attempt itself.
+    NotAssigned,
+    /// Every node that could run the command has refused it, for this reason.
+    Refused(String),
+}
+
+impl CommandAssigner {
+    /// Assigns the command of an attempt to the first node that can take it.
+    pub(super) async fn assign(&self, call: &CronCall) -> AssignOutcome {
+        let is_supported = self.one_offs.replica.read(|state| state.supports(Feature::CronCommands));
+        let arguments = call.command.as_deref().map(|command| launch::arguments(command, None));
+        // The attempt reports a command that is invalid.
+        let Some(Ok(arguments)) = arguments else {
+            return AssignOutcome::NotAssigned;
+        };
+        if !is_supported {
+            return AssignOutcome::NotAssigned;
+        }
+
+        let mut tried = Vec::new();
+        let mut outcome = AssignOutcome::NotAssigned;
+        while let Some(node) = self.choose_node(call, &mut tried).await {
+            let grant = CronGrant { run: call.run, attempt: call.attempt };
+            let runner = NodeId(self.proposer.local_id());
+            let command = AssignCronCommand { grant, runner, node, arguments: arguments.clone() };
+
+            match self.propose(command).await {
+                Ok(_) => return AssignOutcome::Done,
+                Err(rejection) if rejection.code == RejectionCode::Stale => return AssignOutcome::Done,
+                // The files have just begun to move, and the next choice waits for that.
+                Err(rejection) if rejection.code == RejectionCode::Busy => host::delay(RETRY_DELAY).await,
+                Err(rejection) => {
+                    tried.push(node);
+                    outcome = AssignOutcome::Refused(rejection.message);
+                }
+            }
+        }
+        outcome
+    }
+
+    /// The node that a one-off command would get, if its heart is alive and can take an assigned command.
+    async fn choose_node(&self, call: &CronCall, tried: &mut Vec<NodeId>) -> Option<NodeId> {
+        let must_wait = |state: &State| state.applications().get(&call.application).is_some_and(must_wait_for_files);
+        self.one_offs.replica.wait_for(|state| (!must_wait(state)).then_some(())).await;
+
+        loop {
+            // If no node is left, the attempt reports why.
+            let node = self.one_offs.prepare(call.application, None, Some(&call.cron.instance_type), tried).ok()?.node;
+            let report = tokio::time::timeout(REPORT_TIMEOUT, self.next_report(node)).await;
+            if report.is_ok_and(|report| report.protocol.supports(Feature::CronCommands)) {
+                return Some(node);
+            }
+            tried.push(node);
+        }
+    }
+
+    async fn next_report(&self, node: NodeId) -> HeartReport {
+        loop {
+            if let Some(report) = self.leader.fresh_report(node).await {
+                return report;
+            }
+            host::delay(RETRY_DELAY).await;
+        }
+    }
+
+    /// Proposes until a leader answers. That is safe, because only the first proposal takes effect.
+    async fn propose(&self, command: AssignCronCommand) -> Result<Outcome, Rejection> {
+        loop {
+            match self.proposer.propose(Command::AssignCronCommand(command.clone())).await {
+                Ok(answer) => return answer,
+                Err(error) => tracing::debug!(%error, "could not assign the command of a cron: trying again"),
+            }
+            host::delay(RETRY_DELAY).await;
+        }
+    }
+
+    /// Records the ends of commands that hearts have reported, and returns the recorded reports. Hearts repeat theirs
+    /// until then, so a failure only delays this.
+    pub(super) async fn record_ends(&self, term: u64, wall: Timestamp) -> Vec<CronReport> {
+        let replica = &self.one_offs.replica;
+        let nodes: Vec<NodeId> = replica.read(|state| state.cron_index().commands.keys().copied().collect());
+
+        let mut reports = Vec::new();
+        for node in nodes {
+            if let Some(heart) = self.leader.fresh_report(node).await {
+                reports.extend(replica.read(|state| ended_commands(state, node, &heart, wall)));
+            }
+        }
+        reports.truncate(CRON_REPORTS_MAX);
+        if reports.is_empty() {
+            return reports;
+        }
+
+        let command = ReportCronRuns { runner: NodeId(self.proposer.local_id()), reports: reports.clone() };
+        match self.proposer.propose_as_leader(term, Command::ReportCronRuns(command)).await {
+            Ok(Ok(Outcome::CronRunsReported { stale })) => reports.retain(|report| !stale.contains(&report.run)),
+            answer => {
+                tracing::warn!(?answer, "could not record how the commands of crons ended: trying again");
+                reports.clear();
+            }
+        }
+        reports
+    }
+}
