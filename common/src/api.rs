@@ -4,6 +4,7 @@
 
 pub mod account;
 pub mod applications;
+pub mod background;
 mod backup_details;
 pub mod backups;
 pub mod buckets;

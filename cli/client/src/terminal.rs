@@ -1,5 +1,6 @@
 //! Reading what users type, and printing results and progress.
 
+pub(crate) mod background;
 pub mod browser;
 pub mod confirm;
 pub mod output;

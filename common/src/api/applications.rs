@@ -6,13 +6,15 @@ use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::background::{FinishingWorker, KilledInstance, WarmRelease};
 use super::backups::TestRestore;
 use super::data_copies::DataCopy;
 use super::jobs::JobStarted;
+use super::runs::RunningCommand;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
 use super::settings::SettingChange;
 use super::upgrades::UpgradeView;
-use super::{Endpoint, FailingCron, Json, NoQuery};
+use super::{CronRunView, Endpoint, FailingCron, Json, NoQuery};
 use crate::application::keep::KeptPath;
 use crate::assignment::Usage;
 use crate::digest::Digest;
@@ -383,6 +385,27 @@ pub struct ApplicationView {
     /// Why the newest commit of its branch is not live. Viewers do not get the repository's address or errors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_commit: Option<HeldCommit>,
+    /// The previous release, while it keeps running for an instant rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warm: Option<WarmRelease>,
+    /// The workers that are being stopped, and may still finish their work.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub finishing: Vec<FinishingWorker>,
+    /// The instances that were recently killed at the end of their grace period, oldest first. Only set when a single
+    /// application is requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub killed: Vec<KilledInstance>,
+    /// The one-off commands and the commands of crons that are running.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<RunningCommand>,
+    /// The runs of crons whose command is running, and the last few that have ended, oldest first. Their instances have
+    /// logs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cron_commands: Vec<CronRunView>,
+    /// True while a live router has not confirmed the application's latest routes. Only set when a single application
+    /// is requested.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_routing_pending: bool,
 }
 
 /// A service of an application.
@@ -606,6 +629,18 @@ impl ApplicationView {
                 number == current || (is_new && !is_previous)
             }
         }
+    }
+
+    /// True for an instance whose log is shown by default: it belongs to a version that is [shown](Self::is_shown), is
+    /// a finishing worker, or keeps running in the warm release.
+    pub fn shows_log_of(&self, version: &VersionView, instance: &InstanceView) -> bool {
+        let is_warm = self.warm.is_some_and(|warm| warm.version == version.number) && instance.pid.is_some();
+        self.is_shown(version) || is_warm || self.is_finishing(instance.id)
+    }
+
+    /// True for a worker that is being stopped, and whose process has not ended yet.
+    pub fn is_finishing(&self, instance: InstanceId) -> bool {
+        self.finishing.iter().any(|worker| worker.instance == instance)
     }
 
     /// The last removed instances of each type that have no successor: the type was stopped or scaled to 0, or their

@@ -71,8 +71,8 @@ pub(crate) struct Filter {
 /// A selection among the instances of an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SourceSelection {
-    /// The instances of the current version and of a version that is being deployed, and the last instances that ended
-    /// without a successor.
+    /// The instances that are [shown](ApplicationView::shows_log_of) by default, the last instances that ended without
+    /// a successor, and the recent commands of crons.
     Recent,
     /// All instances whose logs are kept.
     All,
@@ -89,16 +89,20 @@ pub(crate) fn sources(view: &ApplicationView, selection: SourceSelection) -> Vec
     let live = view
         .versions
         .iter()
-        .filter(|version| include_all || view.is_shown(version))
-        .flat_map(|version| &version.instance_types)
-        .flat_map(|instance_type| {
+        .flat_map(|version| version.instance_types.iter().map(move |instance_type| (version, instance_type)))
+        .flat_map(|(version, instance_type)| {
             instance_type
                 .instances
                 .iter()
+                .filter(move |instance| include_all || view.shows_log_of(version, instance))
                 .map(|instance| Source { instance: instance.id, instance_type: instance_type.name.clone() })
         });
+    let cron_commands = view
+        .cron_commands
+        .iter()
+        .filter_map(|run| Some(Source { instance: run.instance?, instance_type: run.instance_type()? }));
 
-    gone.chain(live).collect()
+    gone.chain(live).chain(cron_commands).collect()
 }
 
 impl Filter {

@@ -35,6 +35,11 @@ impl NodeReports {
         self.hearts.get(&node)?.report.instances.iter().find(|report| report.id == id)?.usage.as_ref()
     }
 
+    /// The end of the grace period of an instance that has been told to stop.
+    pub fn stop_deadline_of(&self, id: InstanceId, node: NodeId) -> Option<Timestamp> {
+        self.hearts.get(&node)?.report.stop_deadlines.get(&id).copied()
+    }
+
     /// Keeps a router's newest report.
     pub fn record_router(&mut self, node: NodeId, report: NodeReport<RouterReport>) {
         self.routers.insert(node, report);

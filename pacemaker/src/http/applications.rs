@@ -16,11 +16,13 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::applications::background::{finishing_workers, killed_instances};
 use pacemaker_views::applications::view::{application_view, application_views};
 use pacemaker_views::cluster::outdated;
 use pacemaker_views::data::backups::failing::failing_backups;
 use pacemaker_views::notifications::held::redacted_held_commit;
 use pacemaker_views::repositories::held;
+use pacemaker_views::routes::rules::are_routes_applied;
 
 use super::definitions::{RetryRequest, retry};
 use crate::http::Api;
@@ -63,30 +65,31 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
     });
     views.retain(|view| is_in_workspace(view) && is_named(view));
 
-    add_overdue(&api, &mut views);
-    // Lists of all applications do not need the usage.
+    add_deadlines(&api, &mut views);
+    // Lists of all applications do not need the reports.
     if filter.name.is_some() {
-        add_usage(&api, &mut views).await;
+        add_reports(&api, &mut views).await;
     }
     Ok(views)
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ApplicationView> {
     let mut view = find_view(&api, &call.caller, call.path)?;
-    add_overdue(&api, std::slice::from_mut(&mut view));
+    add_deadlines(&api, std::slice::from_mut(&mut view));
     if call.is_local_read {
         return Ok(view);
     }
-    add_usage(&api, std::slice::from_mut(&mut view)).await;
+    add_reports(&api, std::slice::from_mut(&mut view)).await;
     Ok(view)
 }
 
-/// Adds what depends on the time: failing backups, and tools that have ended.
-fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
+/// Adds what depends on the time: failing backups, finishing workers, and tools that have ended.
+fn add_deadlines(api: &Api, views: &mut [ApplicationView]) {
     let now = api.replica.now();
     api.read(|state| {
         for view in views {
             view.failing_backups = failing_backups(state, view.id, now);
+            view.finishing = finishing_workers(state, view.id, now);
             for tool in view.versions.iter_mut().flat_map(|version| &mut version.tools) {
                 outdated::assess_tool(state, view.id, tool, now);
             }
@@ -122,12 +125,24 @@ fn adapt_to_caller(state: &State, caller: &Caller, views: &mut [ApplicationView]
     }
 }
 
-/// Adds what nodes report: the usage of instances, and newer tools. Without a leader, the rest of the view is still
-/// useful.
-async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
+/// Adds what nodes report: the usage of instances, their stops, the routes in use, and newer tools. Without a leader,
+/// the rest of the view is still useful.
+async fn add_reports(api: &Api, views: &mut [ApplicationView]) {
     let Ok(node_reports) = api.leader.node_reports().await else {
         return;
     };
+
+    api.read(|state| {
+        for view in &mut *views {
+            view.killed = killed_instances(state, view.id, &node_reports);
+            view.is_routing_pending = !are_routes_applied(state, view.id, &node_reports);
+        }
+    });
+    for worker in views.iter_mut().flat_map(|view| &mut view.finishing) {
+        if let Some(deadline) = node_reports.stop_deadline_of(worker.instance, worker.node) {
+            worker.deadline = deadline;
+        }
+    }
 
     let newer_tools = outdated::NewerTools::of(&node_reports);
     for tool in views.iter_mut().flat_map(|view| &mut view.versions).flat_map(|version| &mut version.tools) {

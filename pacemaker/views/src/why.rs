@@ -14,7 +14,7 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version, VersionGoal};
 use pacemaker_core::records::instances::{Instance, ObservedState};
 
-use crate::applications;
+use crate::applications::{self, background};
 use crate::crons::explain::describe_crons;
 use crate::data::restores::dropped;
 use crate::data::standbys::postgres::explain::describe_standbys;
@@ -64,6 +64,9 @@ pub fn explain_application(state: &State, application: ApplicationId, reports: &
         }
     }
 
+    let argument = state.application_argument(application.id);
+    let killed = background::killed_instances(state, application.id, reports);
+    lines.extend(killed.iter().map(|killed| killed.describe(&argument, reports.now)));
     lines.extend(describe_crons(state, application));
     lines.extend(advice(application));
 

@@ -11,7 +11,7 @@ mod screen;
 mod search;
 
 use clap::Args;
-use common::api::ApplicationView;
+use common::api::{ApplicationView, CronRunState, CronRunView, InstanceView};
 use common::id::{ApplicationName, InstanceId, InstanceTypeName, VersionNumber};
 use common::instance::GoneInstance;
 
@@ -87,6 +87,18 @@ struct Source {
     is_gone: bool,
 }
 
+impl Source {
+    /// The instance in which the command of a cron runs or ran.
+    fn of_cron_command(run: &CronRunView) -> Option<Self> {
+        Some(Self {
+            instance: run.instance?,
+            instance_type: run.instance_type()?,
+            version: run.version?,
+            is_gone: run.state != CronRunState::Running,
+        })
+    }
+}
+
 impl From<&GoneInstance> for Source {
     fn from(gone: &GoneInstance) -> Self {
         Self { instance: gone.id, instance_type: gone.instance_type.clone(), version: gone.version, is_gone: true }
@@ -141,9 +153,9 @@ fn no_logs_error(view: &ApplicationView, arguments: &LogsArguments) -> CommandEr
     CommandError::new(code::NOT_FOUND, format!("show the logs of `{}`", view.name), reason).next(next)
 }
 
-/// The instances to print: the instance that was asked for, or else the instances of the versions that are
-/// [shown](ApplicationView::is_shown), and the instances that are [gone](ApplicationView::last_gone) without a
-/// successor.
+/// The instances to print: the instance that was asked for, or else the instances that are
+/// [shown](ApplicationView::shows_log_of), the instances that are [gone](ApplicationView::last_gone) without a
+/// successor, and the recent commands of crons.
 fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
     let instance = arguments.instance;
     let instance_type = &arguments.instance_type;
@@ -154,11 +166,11 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
     let live = view
         .versions
         .iter()
-        .filter(|version| instance.is_some() || view.is_shown(version))
-        .flat_map(|version| version.instance_types.iter().map(|instance_type| (version.number, instance_type)))
+        .flat_map(|version| version.instance_types.iter().map(move |instance_type| (version, instance_type)))
         .flat_map(|(version, instance_type)| {
-            instance_type.instances.iter().map(move |instance| Source {
-                version,
+            let is_shown = move |live: &&InstanceView| instance.is_some() || view.shows_log_of(version, live);
+            instance_type.instances.iter().filter(is_shown).map(move |instance| Source {
+                version: version.number,
                 instance: instance.id,
                 instance_type: instance_type.name.clone(),
                 is_gone: false,
@@ -168,6 +180,7 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
     gone.into_iter()
         .map(Source::from)
         .chain(live)
+        .chain(view.cron_commands.iter().filter_map(Source::of_cron_command))
         .filter(|source| instance.is_none_or(|wanted| wanted == source.instance))
         .filter(|source| instance_type.as_ref().is_none_or(|wanted| *wanted == source.instance_type))
         .collect()

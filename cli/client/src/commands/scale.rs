@@ -6,12 +6,15 @@ use std::time::Duration;
 use clap::Args;
 use common::api::applications::SCALE;
 use common::api::{ApplicationView, InstanceTypeView, ScaleRequest};
-use common::id::{ApplicationName, InstanceTypeName};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName};
 use common::instance::InstanceState;
+use tokio::time::Instant;
 
 use super::status::count_running;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+use crate::system::now;
+use crate::terminal::background::describe_finishing_worker;
 use crate::terminal::output::table;
 use crate::terminal::suggestion::application_argument;
 
@@ -51,6 +54,9 @@ impl std::str::FromStr for Quantity {
 
 /// How long to wait for the new number: longer than instances may take to start and to stop by default.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
+/// How much longer to wait for routers and for finishing workers. Routers and idle workers need a moment, whereas a
+/// task may take an hour.
+const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 /// When to print a hint: later than most applications need to start.
 const HINT_AFTER: Duration = Duration::from_secs(5);
 /// The time between two requests for the state of the application, which cannot be watched.
@@ -74,8 +80,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
     let mut view = connection.change(&SCALE, application.id, &request, &action).await?;
     if !arguments.detach && view.stopped.is_none() {
         connection.progress.spin(&action);
-        view = wait(connection, view, &request, &action).await?;
+        view = wait(connection, application.id, &request, &action).await?;
         connection.progress.clear();
+        print_stops(connection, &application, &view);
     }
 
     connection.print(&view, |view| {
@@ -90,45 +97,78 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
     })
 }
 
+/// Prints the workers that are still finishing, and the instances that were killed while the command waited.
+fn print_stops(connection: &Connection, before: &ApplicationView, after: &ApplicationView) {
+    for worker in &after.finishing {
+        connection.inform(&describe_finishing_worker(worker));
+    }
+    for killed in after.killed.iter().filter(|killed| !before.killed.contains(killed)) {
+        connection.warn(killed.describe(&application_argument(after), now()));
+    }
+}
+
 fn current_types(view: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
     view.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types)
 }
 
 async fn wait(
     connection: &Connection,
-    mut view: ApplicationView,
+    application: ApplicationId,
     request: &ScaleRequest,
     action: &str,
 ) -> CommandResult<ApplicationView> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
-    let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
-    let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
+    let deadline = Instant::now() + WAIT_LIMIT;
+    let mut hint_at = Some(Instant::now() + HINT_AFTER);
+    let mut reached_at = None;
 
     loop {
-        let requested =
-            || current_types(&view).filter(|instance_type| request.quantities.contains_key(&instance_type.name));
-        if requested().all(is_reached) {
-            return Ok(view);
+        interval.tick().await;
+        let view = connection.client.application(application).await.map_err(connection.failed(action))?;
+        let requested: Vec<InstanceTypeView> = current_types(&view)
+            .filter(|instance_type| request.quantities.contains_key(&instance_type.name))
+            .map(|instance_type| without_finishing_workers(&view, instance_type))
+            .collect();
+
+        if requested.iter().all(is_reached) {
+            let waited = reached_at.get_or_insert_with(Instant::now).elapsed();
+            if is_settled(&view, request) || waited >= SETTLE_LIMIT {
+                return Ok(view);
+            }
+            continue;
         }
-        if let Some(error) = requested().find_map(|instance_type| start_failure(instance_type, action)) {
+        if let Some(error) = requested.iter().find_map(|instance_type| start_failure(instance_type, action)) {
             return Err(error);
         }
 
-        if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
+        if hint_at.is_some_and(|at| at <= Instant::now()) {
             hint_at = None;
             connection.inform(&format!("still waiting; `pm why {}` shows the reason", application_argument(&view)));
         }
-        if tokio::time::Instant::now() >= deadline {
+        if Instant::now() >= deadline {
             return Err(CommandError::failed(
                 action,
                 format!("it took longer than {}s; the cluster keeps trying", WAIT_LIMIT.as_secs()),
             )
             .next(format!("`pm why {}` shows the reason", application_argument(&view))));
         }
-
-        interval.tick().await;
-        view = connection.client.application(view.id).await.map_err(connection.failed(action))?;
     }
+}
+
+/// An instance type without the workers that are finishing, which no longer count.
+fn without_finishing_workers(view: &ApplicationView, instance_type: &InstanceTypeView) -> InstanceTypeView {
+    let mut remaining = instance_type.clone();
+    remaining.instances.retain(|instance| !view.is_finishing(instance.id));
+    remaining
+}
+
+/// True if the routers know the instances, and the surplus workers have ended.
+fn is_settled(view: &ApplicationView, request: &ScaleRequest) -> bool {
+    let has_surplus_worker = view
+        .finishing
+        .iter()
+        .any(|worker| view.current == Some(worker.version) && request.quantities.contains_key(&worker.instance_type));
+    !view.is_routing_pending && !has_surplus_worker
 }
 
 /// True if exactly the wanted number of instances is running, and no others exist.
@@ -168,6 +208,7 @@ mod tests {
     use common::id::{InstanceId, NodeId};
     use common::instance::{Failure, FailureCode, InstanceGoal};
     use common::time::Timestamp;
+    use serde_json::{from_value, json};
 
     use super::*;
 
@@ -209,6 +250,27 @@ mod tests {
         web.quantity = 0;
 
         assert!(start_failure(&web, "scale").is_none());
+    }
+
+    #[test]
+    fn finishing_worker_does_not_count_but_is_waited_for_like_the_routers() {
+        let instance =
+            json!({"id": 4, "node": 1, "goal": "registered", "state": "stopping", "restarts": 0, "since": 0});
+        let worker = json!({"name": "worker", "quantity": 0, "hostnames": [], "instances": [instance]});
+        let worker: InstanceTypeView = from_value(worker).unwrap();
+        let finishing = json!({"instance": 4, "instance_type": "worker", "version": 1, "node": 1, "deadline": 0});
+        let view = json!({"id": 1, "name": "shop", "workspace": "default", "current": 1, "versions": [], "urls": [],
+            "finishing": [finishing]});
+        let mut view: ApplicationView = from_value(view).unwrap();
+        let request = ScaleRequest { quantities: [(worker.name.clone(), 0)].into() };
+
+        assert!(is_reached(&without_finishing_workers(&view, &worker)));
+        assert!(!is_settled(&view, &request));
+
+        view.finishing.clear();
+        assert!(is_settled(&view, &request));
+        view.is_routing_pending = true;
+        assert!(!is_settled(&view, &request));
     }
 
     #[test]

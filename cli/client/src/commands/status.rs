@@ -4,6 +4,7 @@ use clap::Args;
 use common::api::conditions::Condition;
 use common::api::definitions::Stopped;
 use common::api::protection::ProtectionView;
+use common::api::runs::RunningCommand;
 use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
 use common::id::ApplicationName;
@@ -22,6 +23,7 @@ use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::older_clusters;
 use crate::system::now;
+use crate::terminal::background::{describe_finishing_worker, describe_warm_release};
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::suggestion::{application_argument, with_workspace};
 
@@ -89,6 +91,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             text.extend(held_commit(view));
             text.push_str(&restarted_instances(view));
             text.push_str(&unreachable_instances(view));
+            text.extend(background_work(view).iter().map(|line| format!("{}: {line}\n", view.name)));
             text.push_str(&failing_crons(view));
             text.push_str(&backups(view));
             text.push_str(&expiry(view));
@@ -235,6 +238,25 @@ fn killed_processes(view: &ApplicationView) -> String {
     lines.collect()
 }
 
+/// A sentence for everything that runs besides the current instances, and for each instance that was killed.
+fn background_work(view: &ApplicationView) -> Vec<String> {
+    let mut lines = Vec::from_iter(describe_warm_release(view));
+    lines.extend(view.finishing.iter().map(describe_finishing_worker));
+    lines.extend(view.killed.iter().map(|killed| killed.describe(&application_argument(view), now())));
+    lines.extend(view.commands.iter().map(describe_running_command));
+    lines
+}
+
+fn describe_running_command(command: &RunningCommand) -> String {
+    format!(
+        "{} started {} and is still running; `{}` follows it, and `{}` ends it",
+        printable(&command.describe().replace('\n', " ")),
+        ago(command.started),
+        command.follow_command(),
+        command.abort_command()
+    )
+}
+
 /// The notice of an application that is about to be deleted.
 fn expiry(view: &ApplicationView) -> String {
     let name = &view.name;
@@ -369,6 +391,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     text.push_str(&auto_rollbacks(view));
     text.extend(held_commit(view));
     text.extend(view.routing.iter().map(|line| format!("{}\n", printable(line))));
+    text.extend(background_work(view).into_iter().map(|line| line + "\n"));
     text.push_str(&failures(view));
     text.push_str(&unreachable_instances(view));
     text.push_str(&unready_instances(view));
@@ -396,7 +419,7 @@ fn failures(view: &ApplicationView) -> String {
     for (index, (instance, failure)) in failed.enumerate() {
         let id = instance.id;
         let restarted = match instance.state {
-            InstanceState::Running => "was restarted: ",
+            InstanceState::Starting | InstanceState::Running => "was restarted: ",
             _ => "",
         };
         text.push_str(&format!(
@@ -462,7 +485,10 @@ fn instance_state(instance: &InstanceView) -> String {
 #[cfg(test)]
 mod tests {
     use common::api::conditions::ConditionView;
-    use common::id::{ApplicationId, WorkspaceStub};
+    use common::api::runs::CommandOrigin;
+    use common::id::{ApplicationId, JobId, NodeId, RunId, WorkspaceStub};
+    use common::time::Timestamp;
+    use serde_json::{from_value, json};
 
     use super::*;
 
@@ -494,6 +520,12 @@ mod tests {
             condition: None,
             uses_installed_tools: false,
             held_commit: None,
+            warm: None,
+            finishing: Vec::new(),
+            killed: Vec::new(),
+            commands: Vec::new(),
+            cron_commands: Vec::new(),
+            is_routing_pending: false,
         }
     }
 
@@ -518,6 +550,45 @@ mod tests {
         assert_eq!(line, "chores: failing requests: all time out\n");
         assert!(detail(&view, &[]).contains("state        failing requests: all time out\n"));
         assert_eq!(overview(&view), overview(&chores()));
+    }
+
+    #[test]
+    fn warm_release_and_finishing_worker_are_shown_with_their_deadlines() {
+        let mut view = chores();
+        view.warm = from_value(json!({"version": 1, "until": 300_000})).unwrap();
+        let worker = json!({"instance": 4, "instance_type": "worker", "version": 1, "node": 1, "deadline": 30_000});
+        view.finishing = vec![from_value(worker).unwrap()];
+
+        let text = detail(&view, &[]);
+
+        let time = |milliseconds| crate::terminal::output::local(Timestamp(milliseconds));
+        assert!(text.contains(&format!("release 1 keeps running until {}", time(300_000))), "{text}");
+        assert!(text.contains("`pm set chores keep_warm=false`"), "{text}");
+        assert!(text.contains("instance 4 of `worker` (release 1) is finishing"), "{text}");
+        assert!(text.contains(&format!("still running at {}\n", time(30_000))), "{text}");
+    }
+
+    #[test]
+    fn running_commands_of_both_kinds_are_listed_with_the_way_to_end_them() {
+        let mut view = chores();
+        let command = |origin| RunningCommand {
+            application: "chores".parse().unwrap(),
+            workspace: WorkspaceStub::parse("default").unwrap(),
+            node: NodeId(1),
+            started: Timestamp(0),
+            origin,
+        };
+        view.commands = vec![
+            command(CommandOrigin::OneOff { job: JobId(7) }),
+            command(CommandOrigin::Cron { run: RunId(3), cron: "web/purge".to_owned() }),
+        ];
+
+        let lines = background_work(&view);
+
+        assert_eq!(lines.len(), 2);
+        assert!(lines[0].ends_with("`pm job follow 7` follows it, and `pm job abort 7` ends it"));
+        assert!(lines[1].contains("web/purge"));
+        assert!(lines[1].ends_with("`pm cron follow 3` follows it, and `pm cron abort 3` ends it"));
     }
 
     #[test]

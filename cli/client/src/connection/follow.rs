@@ -2,6 +2,7 @@
 //!
 //! The job belongs to the cluster: whatever happens to this command, the job continues.
 
+mod background;
 mod output;
 mod phases;
 
@@ -13,6 +14,7 @@ use common::id::{Generation, JobId};
 use common::job::{JobState, Step, StepName};
 use tokio::time::Instant;
 
+use self::background::BackgroundWork;
 use self::output::{JobOutput, Parts};
 use self::phases::Phase;
 use crate::connection::Connection;
@@ -32,12 +34,14 @@ pub(crate) const INTERRUPTED_EXIT_CODE: u8 = 130;
 pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) -> CommandResult<JobView> {
     let output = JobOutput::new(connection, job);
     let parts = Parts::new(connection);
+    let background = BackgroundWork::new(connection);
     let mut printed_steps = StepsShown::default();
 
     let view = tokio::select! {
         view = follow_steps(connection, job, &parts, &mut printed_steps, action) => view?,
         () = parts.stream() => unreachable_stream(),
         () = output.stream() => unreachable_stream(),
+        () = Box::pin(background.stream(job)) => unreachable_stream(),
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
             return Err(match interrupted {
@@ -53,7 +57,10 @@ pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) ->
     connection.progress.clear();
 
     match view.job.state {
-        JobState::Succeeded => Ok(view),
+        JobState::Succeeded => {
+            Box::pin(background.print_result(&view.job)).await;
+            Ok(view)
+        }
         JobState::Failed => {
             let mut error = failure(connection, &view, action);
             let last_line = error.output.lines().rev().find(|line| !line.trim().is_empty()).map(str::to_owned);

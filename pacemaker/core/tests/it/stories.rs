@@ -2,6 +2,7 @@
 
 mod approvals;
 mod archives;
+mod background;
 mod backups;
 mod broken_servers;
 mod buckets;

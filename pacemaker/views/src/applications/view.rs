@@ -19,7 +19,9 @@ use pacemaker_core::records::backups::orders::BackupOrder;
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::toolchains::servers;
 
-use crate::crons::views::failing_crons_of;
+use crate::applications::background;
+use crate::commands;
+use crate::crons::views::{failing_crons_of, recent_commands};
 use crate::data::backups::test_restores;
 use crate::data::copies;
 use crate::data::restores::dropped;
@@ -99,6 +101,13 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
         uses_installed_tools: toolchains::view::uses_installed_tools(state, application),
         condition: Some(condition::condition(state, application)),
         keep: current.map_or(&application.keep, |version| &version.spec.keep).clone(),
+        warm: background::warm_release(state, application),
+        commands: commands::running_in(state, application),
+        cron_commands: recent_commands(state, application),
+        // These depend on the time and on the reports of nodes, so the caller adds them.
+        finishing: Vec::new(),
+        killed: Vec::new(),
+        is_routing_pending: false,
     })
 }
 

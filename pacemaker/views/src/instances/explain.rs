@@ -69,6 +69,7 @@ pub(crate) fn instance_lines(state: &State, instance: &Instance, reports: &NodeR
     let mut lines = Vec::new();
     lines.extend(heart_line(state, instance, reports));
     lines.extend(failure_lines(state, instance));
+    lines.extend(deadline_line(instance, reports));
 
     match instance.exposure {
         Exposure::In => {
@@ -81,7 +82,9 @@ pub(crate) fn instance_lines(state: &State, instance: &Instance, reports: &NodeR
             let before = lines.len();
             lines.extend(problems.into_iter().flatten());
             if lines.len() == before && instance.seen.state != InstanceState::Lost {
-                lines.push("it has passed its start check, and gets requests".to_owned());
+                let is_worker = leases::type_of(state, instance).is_some_and(|(_, spec)| spec.standalone);
+                let requests = if is_worker { "" } else { ", and gets requests" };
+                lines.push(format!("it has passed its start check{requests}"));
             }
         }
         Exposure::Withdrawn => {
@@ -102,6 +105,12 @@ pub(crate) fn instance_lines(state: &State, instance: &Instance, reports: &NodeR
     }
 
     lines
+}
+
+/// The deadline of an instance that has been told to stop.
+fn deadline_line(instance: &Instance, reports: &NodeReports) -> Option<String> {
+    let deadline = reports.stop_deadline_of(instance.id, instance.node)?;
+    Some(format!("it is finishing its work, and will be killed if it is still running at {deadline}"))
 }
 
 /// What the health check of an instance says, and whether the instance still gets requests.
@@ -150,7 +159,7 @@ fn failure_lines(state: &State, instance: &Instance) -> Vec<String> {
         return vec![format!("it was restarted {restarts} times since it last ran well")];
     };
 
-    let is_running = instance.seen.state == InstanceState::Running;
+    let is_running = matches!(instance.seen.state, InstanceState::Starting | InstanceState::Running);
     let mut lines = vec![match (is_running, restarts) {
         (true, 1) => format!("it was restarted: {}", failure.message),
         (true, _) => format!(
@@ -167,7 +176,7 @@ fn failure_lines(state: &State, instance: &Instance) -> Vec<String> {
              immediately at first, then after a delay that doubles from 1 s to 5 min"
         ));
     }
-    if !is_running && keeps_failing(instance) {
+    if instance.seen.state != InstanceState::Running && keeps_failing(instance) {
         lines.push(
             "it has used up its restarts on this node: a replacement is started on another suitable node, if \
              there is one, and this instance stays until the replacement serves"

@@ -1,6 +1,7 @@
 //! Which logs are shown if no instance is given.
 
-use common::api::{InstanceTypeView, InstanceView, VersionState, VersionView};
+use common::api::background::{FinishingWorker, WarmRelease};
+use common::api::{InstanceTypeView, VersionState, VersionView};
 use common::id::{ApplicationId, NodeId, VersionId, VersionNumber, WorkspaceStub};
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
@@ -93,6 +94,12 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         condition: None,
         uses_installed_tools: false,
         held_commit: None,
+        warm: None,
+        finishing: Vec::new(),
+        killed: Vec::new(),
+        commands: Vec::new(),
+        cron_commands: Vec::new(),
+        is_routing_pending: false,
     }
 }
 
@@ -123,6 +130,47 @@ fn current_instances_are_shown_and_their_predecessors_are_not() {
     assert_eq!(shown_instances(&view, None), [5, 6]);
     assert_eq!(shown_instances(&view, Some(1)), [1], "unless it is named");
     assert_eq!(shown_instances(&view, Some(9)), [0; 0]);
+}
+
+#[test]
+fn warm_release_is_shown_without_its_stopped_instances() {
+    use VersionState::Running;
+    let mut view = application(Some(2), vec![version(2, Running, &[5]), version(1, Running, &[1, 2])]);
+    view.versions[1].instance_types[0].instances[0].pid = Some(100);
+    assert_eq!(shown_instances(&view, None), [5]);
+
+    view.warm = Some(WarmRelease { version: VersionNumber(1), until: Timestamp(0) });
+
+    assert_eq!(shown_instances(&view, None), [5, 1]);
+}
+
+#[test]
+fn finishing_worker_of_an_earlier_release_is_shown() {
+    use VersionState::{Ready, Running};
+    let mut view = application(Some(2), vec![version(2, Running, &[5]), version(1, Ready, &[1, 2])]);
+
+    view.finishing = vec![FinishingWorker {
+        instance: InstanceId(2),
+        instance_type: "web".parse().unwrap(),
+        version: VersionNumber(1),
+        node: NodeId(1),
+        deadline: Timestamp(0),
+    }];
+
+    assert_eq!(shown_instances(&view, None), [5, 2]);
+}
+
+#[test]
+fn command_of_a_cron_is_shown_after_the_instances() {
+    let mut view = application(Some(2), vec![version(2, VersionState::Running, &[5])]);
+    let run = serde_json::json!({"id": 3, "application": 1, "cron": "web/purge", "version": 2, "instance": 8,
+        "scheduled": 0, "last_scheduled": 0, "trigger": "manual", "state": "running", "attempts": 1, "outcome": "",
+        "count": 1});
+
+    view.cron_commands = vec![serde_json::from_value(run).unwrap()];
+
+    assert_eq!(shown_instances(&view, None), [5, 8]);
+    assert_eq!(shown_instances(&view, Some(8)), [8]);
 }
 
 #[test]

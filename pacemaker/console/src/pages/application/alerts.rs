@@ -1,8 +1,10 @@
-//! The boxes at the top of the overview: a failed deployment, and the problems of the current version.
+//! The boxes at the top of the overview: a failed deployment, the problems of the current version, and background
+//! work.
 
 use super::job::failure_box;
 use crate::page::review::always_reviewed;
 use common::api::repositories::{FetchView, VIEW as REPOSITORY};
+use common::api::runs::CommandOrigin;
 use common::api::why::EXPLAIN;
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery, protection};
 use common::forge::held::HoldCause;
@@ -39,6 +41,40 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job
         }
         @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
         @for line in &app.view.routing { p .note { (advice(line, Some(app.view.id))) } }
+        (background_work(app))
+    }
+}
+
+/// A note for everything that runs besides the current instances, and for each instance that was killed.
+fn background_work(app: &ApplicationPage) -> Markup {
+    let view = &app.view;
+    let argument = format!("{} --workspace {}", view.name, view.workspace);
+
+    html! {
+        @for killed in &view.killed { p .note { (sentence(&killed.describe(&argument, wall_clock()))) } }
+        @for worker in &view.finishing {
+            p .note {
+                "Instance " (worker.instance) " of " code { (worker.instance_type) } " (release " (worker.version)
+                ") is finishing its work. Its grace period ends " (time(worker.deadline)) ", and then it is killed."
+            }
+        }
+        @if let Some(warm) = view.warm {
+            p .hint {
+                "Release " (warm.version) " keeps running for an instant rollback, and stops " (time(warm.until)) ". "
+                code { "pm set " (argument) " keep_warm=false" } " turns that off."
+            }
+        }
+        @for command in &view.commands {
+            p .hint {
+                (sentence(&format!("{} is running", command.describe()))) " It started " (time(command.started)) ". "
+                @match &command.origin {
+                    CommandOrigin::OneOff { job } | CommandOrigin::Release { job } => {
+                        a href={ "/jobs/" (job) } { "View job" }
+                    },
+                    CommandOrigin::Cron { .. } => { a href=(app.path("/crons")) { "View crons" } },
+                }
+            }
+        }
     }
 }
 

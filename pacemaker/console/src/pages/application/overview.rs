@@ -208,7 +208,7 @@ fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Marku
                 "Instances of release " (version.number)
                 @if version.auto_rollback_reason.is_some() {
                     " " span .hint { "rolled back" }
-                } @else if Some(version.number) == app.view.previous {
+                } @else if app.view.warm.is_some_and(|warm| warm.version == version.number) {
                     " " span .hint { "kept running for a rollback" }
                 }
             }
@@ -255,8 +255,16 @@ fn type_card(
 }
 
 fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Markup {
-    let label = if instance.is_completed { "completed".to_owned() } else { variant_label(&instance.state) };
+    let is_finishing = app.view.is_finishing(instance.id);
+    let label = if instance.is_completed {
+        "completed".to_owned()
+    } else if is_finishing {
+        "finishing".to_owned()
+    } else {
+        variant_label(&instance.state)
+    };
     let tone = match instance.state {
+        _ if is_finishing => Tone::Busy,
         _ if instance.is_completed => Tone::Off,
         InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
         InstanceState::Running => Tone::Good,

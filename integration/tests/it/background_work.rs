@@ -1,0 +1,102 @@
+//! What `pm` says about the warm release, and about workers that are finishing, killed or crashing.
+
+use anyhow::Result;
+use integration::{DevProcess, TestApp, eventually};
+use serde_json::json;
+
+use crate::support::{deploy, pm_line};
+
+/// A worker whose task outlasts the test.
+const BUSY_WORKER: &str = "import signal, time
+signal.signal(signal.SIGTERM, lambda *_: print('finishing the task'))
+time.sleep(600)
+";
+
+/// An application with a server, and a worker that has a grace period of six seconds.
+fn shop(worker_code: &str) -> Result<TestApp> {
+    let runtime = |parameters| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": parameters});
+    let web = runtime(json!({"launch_command": "python3 -u server.py %(port)d"}));
+    let worker = runtime(json!({"launch_command": "python3 -u worker.py", "standalone_wait": 2}));
+    let types = json!([
+        {"name": "web", "runtime": web},
+        {"name": "worker", "standalone": true, "stop": {"grace": "6s"}, "runtime": worker},
+    ]);
+
+    let mut application = TestApp::server("shop", "hello")?;
+    application.file("worker.py", worker_code)?;
+    application.set("/instances", types)?;
+    Ok(application)
+}
+
+#[track_caller]
+fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn killed_worker_is_reported_with_a_command_that_gives_it_more_time() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &shop(BUSY_WORKER)?).await?;
+    let killed = ["of `worker` (release 1) was killed", "`pm set shop --type worker stop.grace=5m`"];
+
+    let stopped = pm_line(&dev, "stop shop --yes").await?.stderr;
+
+    assert_contains(&stopped, &["of `worker` (release 1) is finishing its work"]);
+    assert_contains(&stopped, &killed);
+    assert_contains(&pm_line(&dev, "status shop").await?.stdout, &killed);
+    assert_contains(&pm_line(&dev, "why shop").await?.stdout, &killed);
+
+    pm_line(&dev, "set shop --type worker stop.grace=5m").await?;
+    assert_contains(&pm_line(&dev, "status shop").await?.stdout, &["the current release allows 5m"]);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn changes_name_the_warm_release_and_the_finishing_workers() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let mut application = shop(BUSY_WORKER)?;
+    application.set("/instances/1/stop/grace", "5m".into())?;
+    deploy(&dev, &application).await?;
+    let still_running = [
+        "release 1 keeps running until ",
+        "`pm set shop keep_warm=false`",
+        "of `worker` (release 1) is finishing its work",
+    ];
+
+    let changed = pm_line(&dev, "env set shop COLOR=blue").await?;
+
+    assert_contains(&changed.stderr, &still_running);
+    assert!(changed.stdout.starts_with("Job 2 is done"), "{}", changed.stdout);
+    assert_contains(&pm_line(&dev, "status shop").await?.stdout, &still_running);
+    assert_contains(&pm_line(&dev, "status").await?.stdout, &still_running);
+    eventually("the logs have both instances of release 1", || async {
+        let logs = pm_line(&dev, "logs shop").await.ok()?.stdout;
+        let has_warm_release = logs.matches("| listening").count() == 2;
+        (has_warm_release && logs.contains("finishing the task")).then_some(())
+    })
+    .await?;
+
+    let scaled = pm_line(&dev, "scale shop worker=0").await?.stderr;
+    assert_contains(&scaled, &["of `worker` (release 2) is finishing its work"]);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn crashing_worker_shows_its_error_while_it_starts_again() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &shop("import time\ntime.sleep(5)\nraise KeyError('SMTP_HOST')\n")?).await?;
+
+    let status = eventually("the worker is starting again", || async {
+        let status = pm_line(&dev, "status shop").await.ok()?.stdout;
+        status.contains(" starting ").then_some(status)
+    })
+    .await?;
+
+    assert_contains(&status, &["was restarted: the process exited with code 1", "KeyError: 'SMTP_HOST'"]);
+    dev.mark_passed();
+    Ok(())
+}
