@@ -52,6 +52,7 @@ programs! {
     QEMU: "qemu-system-x86_64" from "qemu-system-x86",
     REDIS: "redis-server" from "redis-server",
     REGISTRY: "docker-registry" from "docker-registry",
+    SIDEKIQ: "sidekiq" from "ruby-sidekiq",
     SLOWHTTPTEST: "slowhttptest" from "slowhttptest",
     SQLITE: "sqlite3" from "sqlite3",
     SSH: "ssh" from "openssh-client",
@@ -114,6 +115,18 @@ pub const AIOSMTPD: Need =
 /// A client of MongoDB, for the system's Python.
 pub const PYMONGO: Need =
     new("PyMongo", "apt-get install python3-pymongo", || succeeds("/usr/bin/python3", &["-c", "import pymongo"]));
+/// A task queue and its client of Redis, for the system's Python.
+pub const CELERY: Need = new("Celery", "apt-get install python3-celery python3-redis", || {
+    succeeds("/usr/bin/python3", &["-c", "import celery, redis"])
+});
+/// The framework, for the system's PHP.
+pub const LARAVEL: Need = new("Laravel", "apt-get install php-cli php-laravel-framework", || {
+    existing_path("/usr/share/php/Illuminate/autoload.php")
+});
+/// PHP's client of Redis.
+pub const PHP_REDIS: Need = new("PhpRedis", "apt-get install php-redis", || succeeds("php", &["--ri", "redis"]));
+/// The directory with the packages of a task queue for Node.js.
+pub const BULLMQ: Need = new("BullMQ", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/bullmq/node_modules"));
 /// The system's time zones.
 pub const TIME_ZONES: Need =
     new("time zones", "apt-get install tzdata", || existing_path("/usr/share/zoneinfo/Europe/Berlin"));

@@ -3,6 +3,8 @@
 //! Tests in a module named `gate` or `soak` belong to that tier. All others run with `scripts/test --all`.
 
 #[cfg(test)]
+mod background_work;
+#[cfg(test)]
 mod bad_deployments;
 #[cfg(test)]
 mod builds;
@@ -132,5 +134,7 @@ mod virtual_server;
 mod visitor_health;
 #[cfg(test)]
 mod visitors;
+#[cfg(test)]
+mod workers;
 #[cfg(test)]
 mod workspaces;
