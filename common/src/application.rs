@@ -59,6 +59,9 @@ pub struct VersionSpec {
     /// True if the release's pages and its error rate are not compared with those of the release before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_comparison: bool,
+    /// True if the previous release stops as soon as this one is current, instead of staying warm for a rollback.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stops_previous_release: bool,
     /// True if a deployment of other code backs up the data first, and returns to it if it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backs_up: bool,

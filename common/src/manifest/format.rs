@@ -81,6 +81,11 @@ static APPLICATION: Table = Table(&[
         "False to deploy a release even if its requests fail where those of the current one worked.",
         Shape::Boolean,
     ),
+    Key::optional(
+        "keep_warm",
+        "False to stop the previous release once the new one is current, instead of keeping it ready for a rollback.",
+        Shape::Boolean,
+    ),
     Key::optional("env", "Environment variables for every instance type.", Shape::Variables),
     Key::optional(
         "secrets",

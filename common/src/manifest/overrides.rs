@@ -16,15 +16,18 @@ pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
 /// The value that removes a key of the manifest.
 const OFF: &str = "off";
 
-/// The only key that can be overridden for the application, not for an instance type.
-const COMPARE_KEY: &str = "compare_releases";
+/// The key that decides whether the previous release stays warm.
+pub const KEEP_WARM_KEY: &str = "keep_warm";
+
+/// The keys that belong to the application, whichever instance type they were set for. All of them are booleans.
+const APPLICATION_KEYS: [&str; 2] = ["compare_releases", KEEP_WARM_KEY];
 
 /// The longest value: more than any command line that people type.
 const VALUE_MAX_BYTES: usize = 4096;
 
 /// The keys that can be overridden, for messages.
 pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, \
-    exclusive, stop.signal, stop.grace, https.redirect, hsts, timeouts.answer, timeouts.idle, compress, \
+    keep_warm, exclusive, stop.signal, stop.grace, https.redirect, hsts, timeouts.answer, timeouts.idle, compress, \
     and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
@@ -44,15 +47,21 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["stop_grace" | "stop_grace_period"] | ["stop", "grace"] => Ok("stop.grace".to_owned()),
         ["hsts"] => Ok("https.hsts".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
+        [name] if is_application_key(name) => Ok(key),
         [
-            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE_KEY
-            | "exclusive" | "compress",
+            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | "exclusive"
+            | "compress",
         ]
         | ["https", "redirect" | "hsts"]
         | ["timeouts", "answer" | "idle"]
         | ["health" | "limits" | "scale", _] => Ok(key),
         _ => Err(format!("`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`")),
     }
+}
+
+/// True if a key, in its stored spelling, belongs to the application and not to an instance type.
+pub fn is_application_key(key: &str) -> bool {
+    APPLICATION_KEYS.contains(&key)
 }
 
 /// The values that a type has for the usual keys, for people to read. Keys without a value are left out.
@@ -90,10 +99,10 @@ pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
 
 /// Applies the overrides to the application, and to the instance types that the tree has.
 pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
-    // `compare_releases` belongs to the application, whichever type it was set for.
-    let root = overrides.values().filter_map(|values| values.get(COMPARE_KEY)).fold(root, |root, value| {
-        with_override(&root, &format!("application.{COMPARE_KEY}"), &value.replace(OFF, "false"))
-    });
+    let root =
+        overrides.values().flatten().filter(|(key, _)| is_application_key(key)).fold(root, |root, (key, value)| {
+            with_override(&root, &format!("application.{key}"), &value.replace(OFF, "false"))
+        });
     if overrides.is_empty() {
         return root;
     }
@@ -105,7 +114,7 @@ pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
         let name = node.get("name").and_then(|name| InstanceTypeName::parse(name.text()?).ok());
         let values = name.and_then(|name| overrides.get(&name)).into_iter().flatten();
         values
-            .filter(|(key, _)| *key != COMPARE_KEY)
+            .filter(|(key, _)| !is_application_key(key))
             .fold(Rc::clone(node), |node, (key, value)| with_override(&node, key, value))
     });
     with_value(&root, &["instances"], Some(types.with(Content::List(changed_types.collect()))))

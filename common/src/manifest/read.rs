@@ -60,7 +60,8 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         application: name(require(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
         keep: Vec::new(),
-        skips_comparison: application.get("compare_releases").is_some() && !boolean(application, "compare_releases")?,
+        skips_comparison: is_turned_off(application, "compare_releases")?,
+        stops_previous_release: is_turned_off(application, "keep_warm")?,
         backs_up: boolean(application, "backup_first")?,
         standby: boolean(application, "standby")?,
         recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
@@ -386,6 +387,11 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
         return Ok(false);
     };
     value.scalar().and_then(Scalar::boolean).ok_or_else(|| unreadable(value, "true or false"))
+}
+
+/// True if a key that is on by default is set to false.
+fn is_turned_off(node: &Node, key: &str) -> Read<bool> {
+    Ok(node.get(key).is_some() && !boolean(node, key)?)
 }
 
 fn optional_span(node: Option<&Node>, key: &str) -> Read<Option<Span>> {

@@ -357,6 +357,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
         if number.is_multiple_of(2) { BTreeMap::from([("disk".to_owned(), "ssd".into())]) } else { BTreeMap::new() };
     VersionSpec {
         skips_comparison: false,
+        stops_previous_release: false,
         standby: false,
         backs_up: false,
         recipe: None,

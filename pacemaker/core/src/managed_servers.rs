@@ -212,6 +212,7 @@ fn name_for_server(state: &State, owner: &Application, service: &ServiceName) ->
 fn server_version_spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
     Ok(VersionSpec {
         skips_comparison: false,
+        stops_previous_release: false,
         standby: false,
         backs_up: false,
         recipe: None,

@@ -12,7 +12,7 @@ use common::api::settings::SettingChange;
 use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
-use common::manifest::overrides::{Overrides, values_of};
+use common::manifest::overrides::{Overrides, canonical_key, is_application_key, values_of};
 use common::protocol::Feature;
 use common::rights::UserRole;
 use http::HeaderMap;
@@ -154,7 +154,15 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
         (Some(instance_type), _) => vec![instance_type.clone()],
         (None, Some(image)) => compile::types_for_image(definition, image),
         (None, None) => {
-            candidates.iter().filter(|name| candidates.len() == 1 || name.as_str() == "web").cloned().collect()
+            let usual = candidates.iter().find(|name| candidates.len() == 1 || name.as_str() == "web");
+            match usual {
+                Some(name) => vec![name.clone()],
+                // Any type can hold the keys of the application.
+                None if has_only_application_keys(request) => {
+                    definition.types().take(1).map(|spec| spec.name.clone()).collect()
+                }
+                None => Vec::new(),
+            }
         }
     };
 
@@ -163,6 +171,10 @@ fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<
         return Err(invalid(format!("Choose the instance type with `pm set --type`: {}", names.join(", "))));
     }
     Ok(chosen)
+}
+
+fn has_only_application_keys(request: &SetRequest) -> bool {
+    request.values.keys().all(|key| canonical_key(key, "").is_ok_and(|key| is_application_key(&key)))
 }
 
 /// The command that runs the code of a release with the current settings.

@@ -24,6 +24,7 @@ use crate::terminal::suggestion::application_argument;
   pm set shop --type worker command='python worker.py'
   pm set shop stop.signal=QUIT stop.grace=2m
   pm set shop https.redirect=true hsts=1y compress=true timeouts.answer=5m
+  pm set shop keep_warm=false
   pm set shop --unset port
 
 The values override the manifest's in later deployments too. `off` removes a key that the manifest has.")]

@@ -186,6 +186,7 @@ impl Facts {
             logs,
             prepare: _,
             skips_comparison: _,
+            stops_previous_release: _,
             backs_up: _,
             standby: _,
             recipe: _,

@@ -6,6 +6,7 @@ use common::api::VersionState;
 use common::api::applications::Observation;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
+use common::manifest::overrides::KEEP_WARM_KEY;
 use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
@@ -74,10 +75,15 @@ pub enum Operation {
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
         let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
+        // An older pacemaker cannot read the manifest with this override, whatever its value.
+        let overrides_warmth = self.wanted.overrides.values().any(|values| values.contains_key(KEEP_WARM_KEY));
+        let stops_previous_release = self.wanted.code.as_ref().is_some_and(|code| code.spec.stops_previous_release);
+
         Feature::newest([
             Some(Feature::Definitions),
             Feature::newest(paths.map(|path| Some(path.feature()))),
             self.observation.is_some().then_some(Feature::FirstStarts),
+            (overrides_warmth || stops_previous_release).then_some(Feature::OptionalWarmth),
         ])
     }
 

@@ -79,6 +79,7 @@ mod tests {
     fn deployment_has_only_the_steps_that_it_needs() {
         let mut spec = VersionSpec {
             skips_comparison: false,
+            stops_previous_release: false,
             standby: false,
             backs_up: false,
             recipe: None,

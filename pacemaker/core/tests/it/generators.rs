@@ -77,6 +77,7 @@ pub(crate) fn with_hostname(spec: InstanceTypeSpec, hostname: &str) -> InstanceT
 pub(crate) fn version_spec(application: &str, instance_types: Vec<InstanceTypeSpec>) -> VersionSpec {
     VersionSpec {
         skips_comparison: false,
+        stops_previous_release: false,
         standby: false,
         backs_up: false,
         recipe: None,

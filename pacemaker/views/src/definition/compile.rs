@@ -6,7 +6,7 @@ use common::application::image::{is_reference, repository};
 use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
-use common::manifest::overrides::{Overrides, canonical_key};
+use common::manifest::overrides::{Overrides, canonical_key, is_application_key};
 use common::manifest::{self, CheckedManifest, Notice};
 use common::protocol::Feature;
 use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
@@ -143,6 +143,13 @@ pub fn set_key(
     let key = canonical_key(key, value.unwrap_or_default()).map_err(invalid)?;
     if value.is_some() && !definition.overrides.contains_key(instance_type) {
         check_type(definition, instance_type)?;
+    }
+
+    if is_application_key(&key) {
+        // The key has one value, even if it was set for another type before.
+        for values in definition.overrides.values_mut() {
+            values.remove(&key);
+        }
     }
 
     let values = definition.overrides.entry(instance_type.clone()).or_default();

@@ -2,10 +2,13 @@
 
 use common::application::VersionSpec;
 use common::manifest::{Fault, parse, parse_with};
+use common::protocol::Feature;
+use pacemaker_core::command::Command;
+use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_views::definition::compile;
 
-use super::{manifest, type_name};
+use super::{DEFAULT, definition, hello, manifest, stub, type_name, world_with};
 
 /// Reads a manifest whose type `web` has one more line, and an override.
 fn read_with_override(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
@@ -50,5 +53,46 @@ fn unknown_keys_and_invalid_values_are_refused() {
     assert!(unknown.unwrap_err().message.contains("cannot be set"));
     for (key, value) in [("limits.memroy", "1G"), ("memory", "plenty"), ("stop.signal", "STOP"), ("port", "70000")] {
         assert!(read_with_override("", key, value).is_err(), "{key}={value}");
+    }
+}
+
+#[test]
+fn previous_release_stays_warm_unless_the_manifest_or_an_override_turns_that_off() {
+    for (line, value, is_stopped) in [
+        ("", None, false),
+        ("keep_warm: false", None, true),
+        ("", Some("false"), true),
+        ("", Some("off"), true),
+        ("keep_warm: false", Some("true"), false),
+    ] {
+        let overrides = value.map(|value| with_override("keep-warm", value).overrides).unwrap_or_default();
+
+        let spec = parse_with(&manifest(line, "", ""), &overrides).unwrap().spec;
+
+        assert_eq!(spec.stops_previous_release, is_stopped, "{line} with {value:?}");
+        assert!(!spec.skips_comparison);
+    }
+}
+
+#[test]
+fn key_of_the_application_is_removed_through_any_type() {
+    let mut wanted = with_override("keep_warm", "false");
+
+    compile::set_key(&mut wanted, &type_name("worker"), "keep_warm", None).unwrap();
+
+    assert!(wanted.overrides.is_empty(), "{:?}", wanted.overrides);
+}
+
+#[test]
+fn override_of_keep_warm_waits_until_every_pacemaker_knows_the_key() {
+    let world = world_with(&manifest("", "", ""));
+
+    for value in ["false", "true"] {
+        let mut wanted = definition(&world, DEFAULT);
+        compile::set_key(&mut wanted, &type_name("web"), "keep_warm", Some(value)).unwrap();
+
+        let define = compile::define(&world.state, &stub(DEFAULT), &hello(), wanted, Operation::Edit).unwrap();
+
+        assert_eq!(Command::Define(define).needs(), Some(Feature::OptionalWarmth), "{value}");
     }
 }
