@@ -7,8 +7,10 @@
 pub(crate) mod add;
 pub mod auto_rollback;
 pub mod change;
+pub mod crashes;
 pub mod deploy;
 mod features;
+mod quantities;
 pub mod required;
 pub mod restart;
 pub mod reveal;

@@ -31,8 +31,8 @@ pub struct DesiredType<'a> {
     pub missing: u32,
     /// Nodes on which an instance keeps crashing or cannot be reached. No other instance is tried there.
     pub failing: Vec<NodeId>,
-    /// True while some instances are on nodes that are down, drained or unreachable, or where they crash. Then a
-    /// change of any node may change the desired state.
+    /// True while some instances are on nodes that are down, drained or unreachable, or where they crash, or while a
+    /// stopping instance needs a successor. Then a change of any node may change the desired state.
     pub is_moving: bool,
 }
 

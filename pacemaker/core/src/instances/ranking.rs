@@ -10,14 +10,17 @@
 //!   crashes everywhere is not installed on every node.
 //! - *Leaving* instances are on a node that is being drained, or are being moved. They stay until their replacements
 //!   serve, or indefinitely if no other node can take them.
+//! - *Stopping* instances were told to stop, and are wanted again before their process has ended. A worker may finish
+//!   its task for an hour, so others start at once. They stay until their process has ended, and are surplus then.
 //! - *Lost* instances stay until others serve in their place, because they may still serve.
 
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
+use common::protocol::Feature;
 use common::time::Timestamp;
 
-use crate::instances::desired::{DesiredInstance, DesiredType, is_met, keeps_failing};
+use crate::instances::desired::{DesiredInstance, DesiredType, has_no_process, is_met, keeps_failing};
 use crate::lookups::suitable_nodes;
 use crate::records::instances::{Exposure, Instance};
 use crate::state::State;
@@ -56,6 +59,7 @@ pub(crate) struct RankedInstances<'a> {
     settled: Vec<&'a Instance>,
     failing: Vec<&'a Instance>,
     leaving: Vec<&'a Instance>,
+    stopping: Vec<&'a Instance>,
     lost: Vec<&'a Instance>,
     /// True if a replacement could be placed on another node.
     can_move: bool,
@@ -67,9 +71,12 @@ impl<'a> RankedInstances<'a> {
     pub(crate) fn new(state: &State, spec: &InstanceTypeSpec, goal: InstanceGoal, assigned: Vec<&'a Instance>) -> Self {
         let mut ranked = Self { settled: Vec::with_capacity(assigned.len()), ..Self::default() };
         let may_replace = goal == InstanceGoal::Running && !spec.exclusive;
+        let replaces_stopping = may_replace && state.supports(Feature::WorkerRollbacks);
         for instance in assigned {
             if instance.seen.state == InstanceState::Lost {
                 ranked.lost.push(instance);
+            } else if replaces_stopping && is_stopping(instance) {
+                ranked.stopping.push(instance);
             } else if state.is_draining(instance.node) || instance.is_moving {
                 ranked.leaving.push(instance);
             } else if may_replace && keeps_failing(instance) {
@@ -79,11 +86,13 @@ impl<'a> RankedInstances<'a> {
             }
         }
 
-        ranked.is_moving = !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
+        ranked.is_moving = [&ranked.lost, &ranked.leaving, &ranked.failing, &ranked.stopping]
+            .iter()
+            .any(|instances| !instances.is_empty());
         ranked.failing_nodes.extend(ranked.failing.iter().map(|instance| instance.node));
         ranked.can_move = ranked.is_moving && suitable_nodes::has_feasible_node(state, spec, &ranked.failing_nodes);
         if !ranked.can_move {
-            let unreplaced = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
+            let unreplaced = ranked.failing.drain(..).chain(ranked.leaving.drain(..)).chain(ranked.stopping.drain(..));
             ranked.settled.extend(unreplaced);
         }
 
@@ -132,6 +141,7 @@ impl<'a> RankedInstances<'a> {
         assign_goals(&mut desired, &self.settled, &[(wanted, settled)]);
         assign_goals(&mut desired, &self.failing, &[(wanted, failing)]);
         assign_no_start(&mut desired, &self.leaving, goal, leaving);
+        assign_goals(&mut desired, &self.stopping, &[(DesiredInstance::Registered, self.stopping.len())]);
         assign_goals(&mut desired, &self.lost, &[(wanted, lost)]);
 
         let missing = shortfall.min(spares.saturating_sub(failing)).saturating_sub(idle);
@@ -203,6 +213,11 @@ fn serves(instance: &Instance, goal: InstanceGoal) -> bool {
         && instance.seen.state == InstanceState::Running
         && instance.exposure == Exposure::Withdrawn;
     returns || is_met(instance, goal)
+}
+
+/// True if an instance was told to stop, and still has a process. Its heart may not have reported the stop yet.
+fn is_stopping(instance: &Instance) -> bool {
+    !instance.wants_process() && !has_no_process(instance.seen.state)
 }
 
 fn wanted_for(goal: InstanceGoal) -> DesiredInstance {

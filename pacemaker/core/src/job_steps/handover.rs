@@ -8,6 +8,7 @@ use crate::instances::progress::{Level, has_reached, is_type_settled};
 use crate::jobs::lifecycle::end_canary;
 use crate::records::applications::{Switch, SwitchPhase};
 use crate::records::health::ReleaseWatch;
+use crate::releases::crashes::record_stable_types;
 use crate::releases::untouched::adopt_untouched;
 use crate::transition::Transition;
 
@@ -15,6 +16,7 @@ use crate::transition::Transition;
 pub(crate) fn begin_switch(change: &mut Transition<'_>, id: ApplicationId, to: VersionNumber) {
     let generation = change.index();
     let since = change.now();
+    record_stable_types(change, id);
     if let Some(application) = change.application(id) {
         application.switch =
             Some(Switch { from: application.current, to, phase: SwitchPhase::Both, generation, since });

@@ -3,7 +3,8 @@
 //!
 //! A switch does not wait for the requests in flight to the old version, because nothing interrupts them: that version
 //! stays warm and has hostnames of its own, so routers keep it among their backends, and do not report its requests.
-//! When the watch window ends, its instances are withdrawn, and have the drain limit before they are stopped.
+//! When the watch window ends, its instances are withdrawn, and have the drain limit before they are stopped. For a
+//! version that is not kept warm, that begins with the step `retire`.
 //!
 //! So the step `drain` of a switch only waits for requests to instances that left the table entirely. If it waited for
 //! all requests, each deployment of an application with long-lived connections would take as long as the drain limit,
@@ -86,7 +87,7 @@ impl StepLogic for Drain {
     }
 }
 
-/// Keeps the old version warm, until it is stopped at the end of the watch window.
+/// Keeps the old version warm until the end of the watch window, or stops it.
 pub(crate) struct Retire;
 
 impl StepLogic for Retire {
@@ -95,7 +96,7 @@ impl StepLogic for Retire {
     }
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {
-        // `begin` has done everything: the job does not wait for the watch window.
+        // `begin` has done everything: the job waits neither for the watch window nor for a finishing worker.
         true
     }
 }

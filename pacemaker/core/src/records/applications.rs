@@ -84,6 +84,9 @@ pub struct Application {
     /// The previous version, which keeps running for an instant rollback.
     #[serialize_always]
     pub warm: Option<Warm>,
+    /// Set if the previous version was stopped instead of being kept warm: until then, it is started again if the
+    /// current version keeps crashing.
+    pub fallback_until: Option<Timestamp>,
     /// The last log entry that changed the application or one of its instances.
     #[serde(default)]
     pub changed: Generation,
@@ -181,6 +184,9 @@ pub struct Application {
     /// The last automatic change of each type's quantity.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scalings: BTreeMap<InstanceTypeName, Scaling>,
+    /// The quantity to which each type was last scaled, by hand or automatically. A manifest may have replaced it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scaled_quantities: BTreeMap<InstanceTypeName, u32>,
     /// The announced time of its deletion, which the policy of its workspace demands.
     pub expires: Option<Timestamp>,
     /// The rules that commands have set at the routers.
@@ -344,6 +350,9 @@ pub struct Version {
     /// The contents of the source's directories that fill a volume once.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub seeds: Seeds,
+    /// The types that ran without crashing when another version last began to replace this version.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stable_types: BTreeSet<InstanceTypeName>,
 }
 
 impl Application {
@@ -396,6 +405,7 @@ impl Application {
             runs: BTreeSet::new(),
             switch: None,
             warm: None,
+            fallback_until: None,
             changed: Generation(0),
             crons: BTreeMap::new(),
             added_crons: BTreeMap::new(),
@@ -434,6 +444,7 @@ impl Application {
             keep: Vec::new(),
             carry_over: CarryOver::default(),
             scalings: BTreeMap::new(),
+            scaled_quantities: BTreeMap::new(),
             expires: None,
             rules: Box::default(),
             overrides: Overrides::new(),

@@ -1,49 +1,66 @@
-//! Automatic rollback of a new version that keeps crashing, as long as the previous version is warm.
+//! Automatic rollback of a new version that keeps crashing in the watch window after its switch.
 //!
 //! A start check only covers the first seconds of a process. This module covers later crashes: if every instance of a
-//! type that gets requests has been restarted repeatedly, the previous version becomes current again. A version that
-//! was restored in this way is never rolled back itself, so that two bad versions do not alternate.
+//! type has been restarted repeatedly, the previous version becomes current again. A version that was restored in this
+//! way is never rolled back itself, so that two bad versions do not alternate.
 //!
 //! If the previous version was also restarted, the cause is something else, such as a database that starts later than
-//! its applications after a power cut.
+//! its applications after a power cut. `crashes` has these rules.
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::JobKind;
 use common::protocol::Feature;
+use common::time::Timestamp;
 
 use crate::instances::progress::{Level, has_reached};
 use crate::records::applications::{Application, Version, VersionTarget};
-use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
 use crate::records::users::PLATFORM;
-use crate::releases::versions;
+use crate::releases::{crashes, versions};
 use crate::state::State;
-use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// The number of tolerated restarts, because even good versions crash once.
-const RESTARTS_TOLERATED: u32 = 1;
-
 /// The version to roll back to, and the reason.
-pub fn due_rollback(state: &State, application: &Application) -> Option<(VersionNumber, String)> {
+pub fn due_rollback(state: &State, application: &Application, now: Timestamp) -> Option<(VersionNumber, String)> {
+    if !state.supports(Feature::AutomaticRollbacks) || application.busy_with().is_some() {
+        return None;
+    }
+
     let current = application.current_version()?;
-    let previous = application.warm?.version;
-    let is_possible = state.supports(Feature::AutomaticRollbacks)
-        && application.busy_with().is_none()
-        && previous < current.number
-        && has_reached(state, application, previous, Level::Healthy)
-        && has_stayed_up(state, application, previous);
-    if !is_possible {
+    let (previous, window_end) = working_previous(state, application, now)?;
+    if previous.number >= current.number || would_reopen(state, current, previous) {
         return None;
     }
 
-    let reason = crash_reason(state, current)?;
-    if would_reopen(state, current, application.versions.get(&previous)?) {
+    let reason =
+        crashes::crash_reason(state, current).or_else(|| crashes::worker_crash_reason(state, current, previous))?;
+    let switched = window_end.before(state.settings().watch_window);
+    if state.supports(Feature::CrashingWorkers) && crashes::has_service_failed(state, application, switched) {
         return None;
     }
 
-    Some((previous, reason))
+    Some((previous.number, reason))
+}
+
+/// The previous version and the end of the watch window, while that lasts. None if the version does not work either.
+fn working_previous<'a>(
+    state: &State,
+    application: &'a Application,
+    now: Timestamp,
+) -> Option<(&'a Version, Timestamp)> {
+    if let Some(warm) = application.warm {
+        let version = application.versions.get(&warm.version)?;
+        let works = has_reached(state, application, warm.version, Level::Healthy)
+            && crashes::has_stayed_up(state, application, warm.version);
+        return works.then_some((version, warm.until));
+    }
+
+    let until = application.fallback_until.filter(|until| now < *until)?;
+    let version = application.versions.get(&application.previous?)?;
+    // A rollback would create a deleted service again, without its data.
+    let has_services = version.spec.services.is_empty() || version.credentials.is_some();
+    (has_services && crashes::has_served_well(version)).then_some((version, until))
 }
 
 /// True if an earlier release would reopen a type or a TCP port that the current release has closed.
@@ -54,29 +71,6 @@ pub(crate) fn would_reopen(state: &State, current: &Version, earlier: &Version) 
         })
     };
     state.supports(Feature::RestrictedRollbacks) && earlier.types().any(|spec| spec.is_public() && is_closed(spec))
-}
-
-/// True if no instance of a version was restarted recently.
-pub fn has_stayed_up(state: &State, application: &Application, version: VersionNumber) -> bool {
-    if !state.supports(Feature::RestartsDuringWatch) {
-        return true;
-    }
-
-    let Some(version) = application.versions.get(&version) else { return true };
-    state.instances_of(version).all(|instance| instance.seen.restarts == 0)
-}
-
-/// The failure of a type whose instances all keep crashing. None if each type has a stable instance.
-pub fn crash_reason(state: &State, version: &Version) -> Option<String> {
-    version.types().filter(|spec| !spec.standalone && version.quantity(&spec.name) > 0).find_map(|spec| {
-        let mut instances = state.assigned_of_type(version, spec).peekable();
-        let first: &Instance = instances.peek()?;
-        let failure = first.seen.failure.as_ref()?;
-        let message = format!("instance {}: {}", first.id, failure.message);
-
-        let is_crashing = |instance: &Instance| instance.seen.restarts > RESTARTS_TOLERATED;
-        instances.all(is_crashing).then(|| truncate_message(&message))
-    })
 }
 
 /// Gives a version the login and the addresses that the manifest of the crashing version requires.
@@ -109,13 +103,19 @@ pub(crate) fn roll_back(change: &mut Transition<'_>, id: ApplicationId, from: Ve
         .applications
         .get(&id)
         .filter(|application| application.current == Some(from))
-        .and_then(|application| due_rollback(change.state, application));
+        .and_then(|application| due_rollback(change.state, application, change.now()));
     let Some((version, reason)) = rollback else {
         return Err(stale(format!("application {id} need not be rolled back")));
     };
 
     let target = VersionTarget::new(id, version);
-    roll_back_automatically(change, from, target, reason)
+    roll_back_automatically(change, from, target, reason)?;
+
+    // If the stopped version does not start again, another attempt would not help.
+    if let Some(application) = change.application(id) {
+        application.fallback_until = None;
+    }
+    Ok(())
 }
 
 /// Makes an earlier version current, because of a fault of the current version.

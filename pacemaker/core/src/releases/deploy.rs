@@ -279,6 +279,7 @@ impl Deploy {
             adopted: BTreeMap::new(),
             imported: latest.map(|version| version.imported.clone()).unwrap_or_default(),
             seeds: latest.map(|version| version.seeds.clone()).unwrap_or_default(),
+            stable_types: BTreeSet::new(),
             is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
 

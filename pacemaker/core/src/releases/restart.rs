@@ -99,6 +99,7 @@ fn copy_version(change: &Transition<'_>, application: &Application, version: &Ve
         workspace_secrets: policy::secrets_from_workspace(change.state, &application, &version.spec),
         untouched: BTreeSet::new(),
         adopted: BTreeMap::new(),
+        stable_types: BTreeSet::new(),
         is_untried: change.state.supports(Feature::AutomaticRollbacks),
         ..version.clone()
     };

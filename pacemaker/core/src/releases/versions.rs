@@ -16,6 +16,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::releases;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::releases::quantities::with_scaled_quantities;
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
@@ -195,18 +196,21 @@ pub(super) fn make_current(
     if application.current == Some(version.number) {
         return Err(version_state(application, version, "is already current"));
     }
-    if version.goal != VersionGoal::Running {
-        check_instances(change.state, wanted_instances(version))?;
-    }
-    check_quota(change.state, application, version, VersionPlacement::Current)?;
 
-    // A rollback restores what ran before, unchanged, so it runs no release commands.
+    let scaled = with_scaled_quantities(change.state, application, version);
+    if version.goal != VersionGoal::Running {
+        check_instances(change.state, wanted_instances(&scaled))?;
+    }
+    check_quota(change.state, application, &scaled, VersionPlacement::Current)?;
+
+    // A rollback restores code that ran before, so it runs no release commands.
     let steps =
         if kind == JobKind::Rollback { switching_steps() } else { with_release_commands(version, &switching_steps()) };
     let steps = with_services(version, change.state.protocol, &steps);
 
     if let Some(version) = change.version(target.application, target.version) {
         version.auto_rollback_reason = None;
+        version.quantities = scaled.quantities;
     }
     Ok(begin_job(change, kind, target, &steps))
 }

@@ -1,18 +1,50 @@
-//! The previous version, which stays warm for a while after a switch, for an instant rollback.
+//! The previous version after a switch: it stays warm for a while, for an instant rollback, or it stops.
 
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
+use common::job::{Job, JobKind};
+use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::jobs::lifecycle::is_busy_with;
 use crate::limits::REGISTERED_VERSIONS_KEPT;
-use crate::records::applications::{VersionGoal, Warm};
+use crate::records::applications::{Application, Switch, VersionGoal, Warm};
 use crate::records::outcome::{Rejection, stale};
 use crate::releases::versions::{set_version_goal, set_version_state};
+use crate::state::State;
 use crate::transition::Transition;
 
-/// Keeps the previous version warm, and stops the version that was warm before it. After a restart or a safe
-/// update, the old processes are stopped instead, and the warm version stays.
+/// What happens to the version that a switch has replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Retirement {
+    /// It stays warm.
+    Warm,
+    /// It stops, because the new version asks for that. It is started again if the new version keeps crashing.
+    Fallback,
+    /// It stops, because the switch has rolled it back.
+    Rejected,
+    /// It stops after a restart or a safe update. The version that was warm before stays warm.
+    Superseded,
+}
+
+fn retirement_of(state: &State, application: &Application, switch: Switch) -> Retirement {
+    let job = state.running_job(application).map(|record| &record.job);
+    let is_safe_update = job.is_some_and(Job::is_safe_update);
+    if switch.from.is_some() && (application.is_restart(switch) || is_safe_update) {
+        return Retirement::Superseded;
+    }
+
+    // A rollback to a named release is a promotion.
+    let is_rollback = job.is_some_and(|job| job.kind == JobKind::Rollback) || switch.from > Some(switch.to);
+    if is_rollback && state.supports(Feature::WorkerRollbacks) {
+        return Retirement::Rejected;
+    }
+
+    let stops_previous = application.versions.get(&switch.to).is_some_and(|next| next.spec.stops_previous_release);
+    if stops_previous && switch.from.is_some() { Retirement::Fallback } else { Retirement::Warm }
+}
+
+/// Keeps the version that a switch has replaced warm, or stops it. Its instances finish their requests first.
 pub(crate) fn retire_previous_version(change: &mut Transition<'_>, id: ApplicationId) {
     let until = change.now().after(change.state.settings().watch_window);
     let Some(application) = change.state.applications.get(&id) else {
@@ -21,23 +53,24 @@ pub(crate) fn retire_previous_version(change: &mut Transition<'_>, id: Applicati
     let Some(switch) = application.switch else {
         return;
     };
-    let warm = application.warm;
-    let is_safe_update = change.state.running_job(application).is_some_and(|record| record.job.is_safe_update());
+    let retirement = retirement_of(change.state, application, switch);
 
-    if let Some(from) = switch.from
-        && (application.is_restart(switch) || is_safe_update)
+    let is_other_warm = application.warm.is_some_and(|warm| Some(warm.version) != switch.from);
+    if retirement != Retirement::Superseded {
+        if is_other_warm {
+            stop_warm(change, id);
+        }
+        if let Some(application) = change.application(id) {
+            let warm = switch.from.map(|version| Warm { version, until });
+            application.warm = if retirement == Retirement::Warm { warm } else { None };
+            application.fallback_until = (retirement == Retirement::Fallback).then_some(until);
+        }
+    }
+
+    if retirement != Retirement::Warm
+        && let Some(from) = switch.from
     {
-        set_version_goal(change, id, from, VersionGoal::Registered);
-        set_version_state(change, id, from, VersionState::Ready);
-        deregister_old_versions(change, id);
-        return;
-    }
-
-    if warm.is_some_and(|warm| Some(warm.version) != switch.from) {
-        stop_warm(change, id);
-    }
-    if let Some(application) = change.application(id) {
-        application.warm = switch.from.map(|version| Warm { version, until });
+        stop_version(change, id, from);
     }
     deregister_old_versions(change, id);
 }
@@ -62,13 +95,21 @@ pub(crate) fn end_warm(
     Ok(())
 }
 
-/// Stops the warm version.
+/// Stops the warm version. No automatic rollback returns to the previous version afterwards.
 pub(crate) fn stop_warm(change: &mut Transition<'_>, id: ApplicationId) {
-    let Some(warm) = change.application(id).and_then(|application| application.warm.take()) else {
+    let Some(application) = change.application(id) else {
         return;
     };
-    set_version_goal(change, id, warm.version, VersionGoal::Registered);
-    set_version_state(change, id, warm.version, VersionState::Ready);
+
+    application.fallback_until = None;
+    if let Some(warm) = application.warm.take() {
+        stop_version(change, id, warm.version);
+    }
+}
+
+fn stop_version(change: &mut Transition<'_>, id: ApplicationId, version: VersionNumber) {
+    set_version_goal(change, id, version, VersionGoal::Registered);
+    set_version_state(change, id, version, VersionState::Ready);
 }
 
 pub(crate) fn forget_warm(change: &mut Transition<'_>, id: ApplicationId, version: VersionNumber) {

@@ -17,7 +17,7 @@ use crate::workspaces::quota::{VersionPlacement, check_quota};
 
 /// Changes the number of instances of the current version.
 ///
-/// It lasts until a deployment whose manifest has another number.
+/// It lasts until a deployment whose manifest has another number. A rollback keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scale {
     /// The application.
@@ -76,10 +76,29 @@ impl LogCommand for Scale {
         scaled.quantities.extend(self.quantities.clone());
         check_quota(change.state, application, &scaled, VersionPlacement::Current)?;
 
+        self.record_for_rollbacks(change);
         if let Some(version) = change.version(self.application, number) {
             version.quantities.extend(self.quantities.clone());
         }
         weights::scale_canary(change, self.application, &self.quantities);
         Ok(Outcome::Done)
+    }
+}
+
+impl Scale {
+    /// Records the quantities that this command changes, so that a rollback can tell them from those of a manifest.
+    fn record_for_rollbacks(&self, change: &mut Transition<'_>) {
+        if !change.state.supports(Feature::ScaledRollbacks) {
+            return;
+        }
+        let Some(application) = change.application(self.application) else { return };
+        let before = application.current_version().map(|version| version.quantities.clone()).unwrap_or_default();
+
+        application.scaled_quantities.retain(|name, _| before.contains_key(name));
+        for (name, quantity) in &self.quantities {
+            if before.get(name) != Some(quantity) {
+                application.scaled_quantities.insert(name.clone(), *quantity);
+            }
+        }
     }
 }

@@ -17,6 +17,7 @@ mod requests;
 mod retries;
 mod returns;
 mod risks;
+mod rollbacks;
 mod stopping;
 mod undo;
 mod untouched;

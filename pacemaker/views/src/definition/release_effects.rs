@@ -47,7 +47,7 @@ impl ReleaseChange<'_> {
         }
         let changes_quantity =
             next.quantities.iter().any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new));
-        if next.change.is_none() && changes_quantity {
+        if next.is_untried && next.change.is_none() && changes_quantity {
             notes.push("to let `pm scale` decide for all releases, remove `quantity` from the manifest".to_owned());
         }
 

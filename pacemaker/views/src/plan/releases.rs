@@ -10,7 +10,7 @@ use crate::plan_builder::PlanBuilder;
 /// Plans an automatic rollback if the application needs it.
 pub(crate) fn plan_rollback(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let from = application.current?;
-    auto_rollback::due_rollback(new_plan.state, application)?;
+    auto_rollback::due_rollback(new_plan.state, application, new_plan.now)?;
     Some(Action::AutoRollback { application: application.id, from })
 }
 

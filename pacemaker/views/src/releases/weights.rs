@@ -8,7 +8,7 @@ use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::rules::{Canary, FailedCanary};
-use pacemaker_core::releases::auto_rollback;
+use pacemaker_core::releases::crashes;
 
 /// A release with a weight that gets visitors.
 #[derive(Clone, Debug)]
@@ -23,11 +23,11 @@ pub struct RunningCanary {
 pub fn canary(state: &State, id: ApplicationId) -> Option<RunningCanary> {
     let application = state.applications().get(&id)?;
     let (canary, version) = application.running_canary()?;
-    if !auto_rollback::has_stayed_up(state, application, canary.baseline) {
+    if !crashes::has_stayed_up(state, application, canary.baseline) {
         return Some(RunningCanary { canary, crash_reason: None });
     }
 
-    let crash_reason = auto_rollback::crash_reason(state, version).map(|reason| format!("it kept crashing: {reason}"));
+    let crash_reason = crashes::crash_reason(state, version).map(|reason| format!("it kept crashing: {reason}"));
     Some(RunningCanary { canary, crash_reason })
 }
 

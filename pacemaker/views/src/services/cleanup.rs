@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ApplicationName, Generation};
 use pacemaker_core::State;
 use pacemaker_core::instances::desired::has_no_process;
 use pacemaker_core::lookups::services;
-use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::applications::{Application, VersionGoal};
 use pacemaker_core::records::services::Rotation;
 use pacemaker_core::services::cleanup::CleanupKind;
 
@@ -83,6 +83,19 @@ fn can_revoke(state: &State, application: &Application, rotation: Rotation) -> b
     is_rolled_out
         && earlier_instances.all(|instance| has_no_process(instance.seen.state))
         && services::borrowers(state, application.id).all(|(borrower, _)| {
-            borrower.job.is_none() && borrower.warm.is_none() && !renewal::is_outdated(state, borrower.id)
+            borrower.job.is_none()
+                && borrower.warm.is_none()
+                && !renewal::is_outdated(state, borrower.id)
+                && !has_stopping_release(state, borrower)
         })
+}
+
+/// True while a stopped release still has a process, such as a worker that finishes its task.
+fn has_stopping_release(state: &State, application: &Application) -> bool {
+    application
+        .versions
+        .values()
+        .filter(|version| version.goal != VersionGoal::Running)
+        .flat_map(|version| state.instances_of(version))
+        .any(|instance| !has_no_process(instance.seen.state))
 }

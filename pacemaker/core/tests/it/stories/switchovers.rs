@@ -1,5 +1,8 @@
 //! From one version to the next and back, warm, exclusive, acknowledged.
 
+mod crashes;
+pub(super) mod rollbacks;
+
 use common::api::VersionState;
 use common::id::{InstanceTypeName, NodeId, RunId};
 use common::instance::InstanceState;

@@ -1,7 +1,8 @@
-//! Standalone types: only the current version's workers run, unless a user starts another version.
+//! Standalone types: only the current version's workers take tasks, unless a user starts another version. A worker
+//! that is finishing its task delays nothing, and keeps its grace period.
 
 use common::application::VersionSpec;
-use common::id::VersionNumber;
+use common::id::{InstanceId, VersionNumber};
 use common::instance::InstanceState;
 use common::job::JobState;
 use common::time::Span;
@@ -11,7 +12,11 @@ use pacemaker_core::records::applications::VersionTarget;
 use crate::generators::{instance_type, standalone_type, version_spec};
 use crate::world::{Behaviour, SETTINGS, World};
 
+use super::switchovers::rollbacks::{roll_back, scale};
 use super::{current, job_of};
+
+/// Much longer than any job in the world.
+const GRACE: Span = Span::seconds(30);
 
 pub(super) fn with_worker() -> VersionSpec {
     let types = vec![instance_type("web", 1), standalone_type("work", 1)];
@@ -149,4 +154,98 @@ fn old_workers_stay_for_the_watch_window_under_protocol_version_1() {
 
     wait_for_only_workers_of(&mut world, second.version);
     assert!(world.state.applications()[&first.application].warm.is_some());
+}
+
+/// A world whose only worker uses its whole grace period when it is stopped.
+fn with_busy_worker(seed: u64, mut spec: VersionSpec) -> (World, VersionTarget, InstanceId) {
+    spec.instance_types[1].stop.grace = GRACE;
+    let mut world = World::new(seed, 1);
+    let (job, first) = world.deploy(&spec, Behaviour::FinishesLongTasks, true).unwrap();
+    world.finish(job);
+
+    let worker = workers_in(&world, InstanceState::Running)[0];
+    (world, first, worker)
+}
+
+/// The workers whose process is in this state.
+fn workers_in(world: &World, state: InstanceState) -> Vec<InstanceId> {
+    world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values())
+        .filter(|process| process.assigned.standalone && process.state == state)
+        .map(|process| process.assigned.id)
+        .collect()
+}
+
+/// G4
+#[test]
+fn rollback_starts_a_worker_while_the_old_one_is_finishing() {
+    for delay in [0, SETTINGS.watch_window.0 + 3_000] {
+        let (mut world, first, finishing) = with_busy_worker(86, with_worker());
+        world.deploy_ok(&with_worker());
+        world.run_for(delay);
+        let before = world.now;
+
+        roll_back(&mut world, first.application);
+        world.run_for(1_000);
+
+        assert!(world.now.since(before) < Span(3_000), "the rollback does not wait for the task");
+        assert_eq!(worker_versions(&world), [first.version, first.version]);
+        assert_eq!(workers_in(&world, InstanceState::Stopping), [finishing]);
+        let successors = workers_in(&world, InstanceState::Running);
+        assert_eq!(successors.len(), 1);
+
+        world.eventually("the old worker is removed", GRACE.0, |world| {
+            !world.state.instances().contains_key(&finishing)
+        });
+        assert_eq!(workers_in(&world, InstanceState::Running), successors);
+    }
+}
+
+/// G4
+#[test]
+fn scaling_down_and_up_starts_a_worker_while_the_old_one_is_finishing() {
+    let (mut world, first, finishing) = with_busy_worker(87, with_worker());
+    scale(&mut world, first.application, "work", 0);
+    world.run_for(500);
+
+    scale(&mut world, first.application, "work", 1);
+    world.run_for(1_000);
+
+    assert_eq!(workers_in(&world, InstanceState::Stopping), [finishing]);
+    assert_eq!(workers_in(&world, InstanceState::Running).len(), 1);
+}
+
+#[test]
+fn exclusive_worker_starts_only_after_the_finishing_one_has_ended() {
+    let mut spec = with_worker();
+    spec.instance_types[1].exclusive = true;
+    let (mut world, first, finishing) = with_busy_worker(88, spec);
+    scale(&mut world, first.application, "work", 0);
+    world.run_for(500);
+
+    scale(&mut world, first.application, "work", 1);
+    world.run_for(GRACE.0 / 2);
+
+    assert_eq!(workers_in(&world, InstanceState::Stopping), [finishing]);
+    assert_eq!(worker_versions(&world), [first.version]);
+    world.eventually("a worker runs", GRACE.0, |world| workers_in(world, InstanceState::Running).len() == 1);
+}
+
+#[test]
+fn later_releases_neither_wait_for_a_finishing_worker_nor_forget_it() {
+    let (mut world, first, finishing) = with_busy_worker(89, with_worker());
+    let application = first.application;
+
+    for _ in 0..8 {
+        world.deploy_ok(&with_worker());
+    }
+    let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
+    assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
+    roll_back(&mut world, application);
+    world.run_for(1_000);
+
+    assert_eq!(workers_in(&world, InstanceState::Stopping), [finishing]);
+    assert_eq!(world.state.instances()[&finishing].seen.state, InstanceState::Stopping);
 }

@@ -27,6 +27,8 @@ pub(crate) enum Behaviour {
     FailsExclusively,
     /// Each instance crashes once, soon after it runs.
     CrashesOnce,
+    /// A worker that is told to stop uses its whole grace period.
+    FinishesLongTasks,
     /// The process serves port 3000, instead of the one that it was given.
     ListensElsewhere,
     /// The release commands create `db.sqlite3`, which is not kept.
@@ -344,8 +346,10 @@ impl World {
                 }
             }
             InstanceState::Starting | InstanceState::Running if !wants_process => {
+                let is_busy = self.behaviour(process) == Behaviour::FinishesLongTasks && process.assigned.standalone;
+                let delay = if is_busy { process.assigned.stop.grace } else { Span(self.random.below(200)) };
                 process.state = InstanceState::Stopping;
-                process.due = self.now.after(Span(self.random.below(200)));
+                process.due = self.now.after(delay);
             }
             InstanceState::Starting if is_due => self.end_start(id, process),
             InstanceState::Stopping if is_due => {
