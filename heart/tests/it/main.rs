@@ -5,6 +5,8 @@ mod archives;
 #[cfg(test)]
 mod builds;
 #[cfg(test)]
+mod commands;
+#[cfg(test)]
 mod crash_output;
 #[cfg(test)]
 mod debian_packages;

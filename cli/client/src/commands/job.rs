@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use common::api::jobs::{ABORT, LIST};
+use common::api::runs::CommandOrigin;
 use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use common::job::{CLUSTER, Job, JobKind, JobState};
@@ -124,7 +125,30 @@ async fn list(connection: &Connection, application: Option<&ApplicationName>, li
     connection.print(&jobs, |jobs| {
         let rows = jobs.iter().map(row);
         table(&["JOB", "KIND", "APPLICATION", "RELEASE", "STATE", "CREATED", "TOOK", "BY", "WORKSPACE"], rows)
+            + &describe_cron_commands(&names, application)
     })
+}
+
+/// The running commands of crons. They are not jobs, so that frequent crons do not push deployments out of the list.
+fn describe_cron_commands(names: &Names, application: Option<ApplicationId>) -> String {
+    let commands = names
+        .values()
+        .filter(|view| application.is_none_or(|id| id == view.id))
+        .flat_map(|view| &view.commands)
+        .filter(|command| matches!(command.origin, CommandOrigin::Cron { .. }));
+
+    let mut text = String::new();
+    for command in commands {
+        text.push_str(&printable(&format!(
+            "\nAlso running: {} of `{}`, started {}. `{}` shows its output, and `{}` ends it.",
+            command.describe(),
+            command.application,
+            ago(command.started),
+            command.follow_command(),
+            command.abort_command()
+        )));
+    }
+    text
 }
 
 /// A job or its view, with the names and the number that commands accept. A deleted application has no names.

@@ -2,6 +2,7 @@
 
 mod added;
 mod by_hand;
+mod commands;
 mod concurrency;
 mod leaders;
 mod lost;
