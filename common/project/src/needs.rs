@@ -7,6 +7,7 @@
 //!
 //! Running applications must not change, so an application only gets a plan if its first deployment had one.
 
+pub(crate) mod background;
 mod code;
 mod databases;
 mod django;
@@ -61,6 +62,8 @@ pub struct ExistingApplication {
     pub generation: Generation,
     /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
+    /// True if its cluster does not support `keep_warm` yet.
+    pub must_keep_warm: bool,
 }
 
 impl ExistingApplication {
@@ -151,6 +154,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
 
     if !draft.has_members {
         add_from_code(source, existing, draft);
+        background::find(source, existing, draft);
     }
     if source.follows(Rule::CheckedDatabases) {
         drivers::add(source, existing, draft);

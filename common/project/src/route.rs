@@ -7,8 +7,8 @@ use crate::languages::static_site::{self, SITES};
 use crate::languages::{
     deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
 };
-use crate::needs::{self, keep};
-use crate::plan::draft::{self, Draft, check_names};
+use crate::needs::{self, background, keep};
+use crate::plan::draft::{self, Draft, check_names, cron};
 use crate::plan::rules::Rule;
 use crate::platforms::{app_json, apt, declarations, divio, dotcloud, procfile, thirty_loops};
 use crate::{Approach, DetectedProject, DetectionError, Source, application_directories};
@@ -95,6 +95,9 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
             draft.notice(format!("{path} is not used: `pm deploy {flag}` builds it"));
         }
     }
+
+    cron::finalize(source, &mut draft);
+    background::conclude(source, &mut draft);
     Ok(draft.finish())
 }
 

@@ -1,5 +1,6 @@
 //! A draft of a manifest, in which each part knows the file that it comes from.
 
+pub(crate) mod cron;
 pub(crate) mod database;
 mod member;
 pub(crate) mod plan;
@@ -15,6 +16,7 @@ use common::version_checks::INSTANCE_TYPES_MAX;
 use serde_json::Value;
 
 use crate::{ComposeSettings, DetectedProject, DetectionError, ExistingApplication, Needs};
+use cron::Cron;
 use database::Database;
 
 /// The most notices of a plan. The largest real projects have a few dozen, but a broken file can cause one for each
@@ -29,6 +31,8 @@ pub(crate) struct Draft {
     pub(crate) home: Option<String>,
     /// The paths that persist, each with the file that it comes from.
     pub(crate) keep: Vec<(KeptPath, String)>,
+    /// The file because of which the previous release does not stay warm; none if it does.
+    pub(crate) stops_previous_release: Option<String>,
     /// The language for building, and for running unless a process has its own.
     pub(crate) language: Option<Language>,
     /// The tools that come from toolchains, by their names.
@@ -153,6 +157,8 @@ pub(crate) struct Process {
     /// Variables for this process.
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) crons: Vec<Cron>,
+    /// The work that it probably does without a request.
+    pub(crate) background_work: Option<BackgroundWork>,
     pub(crate) stop: Option<StopSettings>,
     /// Other keys of the type.
     pub(crate) keys: Keys,
@@ -169,11 +175,11 @@ pub(crate) struct StopSettings {
 /// Keys of a manifest with their values.
 pub(crate) type Keys = BTreeMap<&'static str, Value>;
 
-/// A command on a schedule.
+/// A scheduler or a queue that runs inside a process.
 #[derive(Clone, Debug)]
-pub(crate) struct Cron {
-    pub(crate) runspec: String,
-    pub(crate) command: String,
+pub(crate) struct BackgroundWork {
+    /// The name of the library.
+    pub(crate) library: String,
     /// The file that it comes from.
     pub(crate) reason: String,
 }
@@ -225,6 +231,7 @@ impl Process {
             startup: Vec::new(),
             env: BTreeMap::new(),
             crons: Vec::new(),
+            background_work: None,
             stop: None,
             keys: Keys::new(),
         }
@@ -244,6 +251,12 @@ impl Command {
 
     pub(crate) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self { summary: None, directory: None, text: text.into(), reason: reason.to_owned() }
+    }
+}
+
+impl BackgroundWork {
+    pub(crate) fn new(library: &str, reason: &str) -> Self {
+        Self { library: library.to_owned(), reason: reason.to_owned() }
     }
 }
 
@@ -448,13 +461,9 @@ impl Draft {
     }
 
     /// Gives the first process a cron. Returns none if there is no process, or if the schedule is invalid.
-    pub(crate) fn add_cron(&mut self, runspec: &str, command: &str, reason: &str) -> Option<()> {
-        common::cron::Schedule::parse(runspec).ok()?;
-        self.processes.first_mut()?.crons.push(Cron {
-            runspec: runspec.to_owned(),
-            command: command.to_owned(),
-            reason: reason.to_owned(),
-        });
+    pub(crate) fn add_cron(&mut self, cron: Cron) -> Option<()> {
+        common::cron::Schedule::parse(&cron.runspec).ok()?;
+        self.processes.first_mut()?.crons.push(cron);
         Some(())
     }
 

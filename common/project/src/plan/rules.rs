@@ -88,6 +88,10 @@ pub(crate) enum Rule {
 
     /// Gunicorn's workers import the application themselves, so that they have the threads that it starts.
     ImportInWorkers,
+    /// A cron from another platform's file gets a short name, and the time limit that it had there.
+    CronLimits,
+    /// The previous release does not stay warm if a type that gets requests also runs a scheduler or a queue.
+    BackgroundWork,
 }
 
 impl Rule {
@@ -130,7 +134,7 @@ impl Rule {
             | Self::OwnAddresses
             | Self::Postinstall
             | Self::VersionVariables => Generation::Third,
-            Self::ImportInWorkers => Generation::Fourth,
+            Self::ImportInWorkers | Self::CronLimits | Self::BackgroundWork => Generation::Fourth,
         }
     }
 }
@@ -144,7 +148,7 @@ pub enum Generation {
     Second,
     /// Takes a project's container files as its plan.
     Third,
-    /// Starts Gunicorn without `--preload`. New applications get it.
+    /// Starts Gunicorn without `--preload`, and takes care of background work. New applications get it.
     #[default]
     Fourth,
 }

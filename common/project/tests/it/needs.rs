@@ -1,5 +1,6 @@
 //! The plans of new applications. Each small project stands for a kind of project that has failed.
 
+mod background;
 mod container_files;
 mod declared;
 mod guesses;

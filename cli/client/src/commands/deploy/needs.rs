@@ -10,6 +10,7 @@ use common::credentials::default_variables;
 use common::id::ApplicationName;
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
+use common::protocol::Feature;
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
@@ -49,6 +50,7 @@ pub(super) async fn fetch_existing(
     let workspace = workspaces.iter().find(|workspace| workspace.stub == connection.workspace);
     let mut existing = ExistingApplication {
         kept: view.filter(has_run).map(|view| view.keep.clone()),
+        must_keep_warm: !connection.supports(Feature::OptionalWarmth, action).await?,
         ..ExistingApplication::default()
     };
     if let Some(workspace) = workspace {

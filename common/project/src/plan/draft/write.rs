@@ -6,8 +6,9 @@ use std::fmt::{self, Write as _};
 use common::manifest::runtime;
 use common::suggestions::SERVICES_KEY;
 
+use super::cron::Cron;
 use super::database::Database;
-use super::{Command, Cron, Draft, Language, Process, Program, StopSettings};
+use super::{Command, Draft, Language, Process, Program, StopSettings};
 
 /// The beginning of the line with the kept paths.
 const KEEP_LINE_PREFIX: &str = "  keep: [";
@@ -43,6 +44,9 @@ fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
     if let Some((_, reason)) = draft.keep.first() {
         let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string())).collect::<Vec<String>>().join(", ");
         writeln!(text, "{KEEP_LINE_PREFIX}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
+    }
+    if let Some(reason) = &draft.stops_previous_release {
+        writeln!(text, "  keep_warm: false   # {reason}; the previous release would keep running background tasks")?;
     }
 
     write_variables(text, "  ", &draft.env)?;
@@ -116,9 +120,13 @@ fn write_instances(text: &mut String, draft: &Draft) -> fmt::Result {
         if !process.crons.is_empty() {
             writeln!(text, "    crons:")?;
         }
-        for Cron { runspec, command, reason } in &process.crons {
+        for Cron { runspec, command, reason, imported } in &process.crons {
             let command = quoted(&launch_command(command));
             writeln!(text, "      - runspec: {}   # {reason}\n        command: {command}", quoted(runspec))?;
+            if let Some(imported) = imported {
+                let hours = imported.platform.timeout_hours();
+                writeln!(text, "        name: {}\n        timeout: {hours}h", quoted(&imported.name))?;
+            }
         }
     }
     Ok(())

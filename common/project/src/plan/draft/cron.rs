@@ -1,0 +1,124 @@
+//! The crons of a draft, and the names and time limits of those that come from other platforms.
+
+use std::collections::BTreeSet;
+
+use common::suggestions::PLAN;
+
+use super::Draft;
+use crate::Source;
+use crate::pattern::pattern;
+use crate::plan::rules::Rule;
+
+/// The longest name, apart from a number that makes it unique. People type it in `pm cron run`.
+const NAME_MAX_CHARACTERS: usize = 40;
+
+/// A command on a schedule.
+#[derive(Clone, Debug)]
+pub(crate) struct Cron {
+    pub(crate) runspec: String,
+    pub(crate) command: String,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+    /// None if the cron gets the manifest's defaults for its name and its time limit.
+    pub(crate) imported: Option<ImportedCron>,
+}
+
+/// What a cron keeps from the platform whose file declares it.
+#[derive(Clone, Debug)]
+pub(crate) struct ImportedCron {
+    pub(crate) name: String,
+    pub(crate) platform: CronPlatform,
+}
+
+/// A platform whose file declares crons.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CronPlatform {
+    Render,
+    Dokku,
+}
+
+impl ImportedCron {
+    /// Names a cron as its platform does, or else after its command.
+    pub(crate) fn new(platform: CronPlatform, declared_name: Option<&str>, command: &str) -> Self {
+        let words = declared_name.or_else(|| task_of(command)).unwrap_or_default();
+        let words = pattern!(r"[^\w.]+").replace_all(words, "-");
+        let name: String = words.trim_matches(['-', '.']).chars().take(NAME_MAX_CHARACTERS).collect();
+
+        Self { name: if name.is_empty() { "cron".to_owned() } else { name }, platform }
+    }
+}
+
+impl CronPlatform {
+    /// How long the platform lets a run take.
+    pub(crate) const fn timeout_hours(self) -> u32 {
+        match self {
+            Self::Render => 12,
+            Self::Dokku => 24,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Render => "Render",
+            Self::Dokku => "Dokku",
+        }
+    }
+}
+
+/// The word that says what a command does: `backup` for `python3 jobs/backup.py --all`.
+fn task_of(command: &str) -> Option<&str> {
+    let preparation = pattern!(r"^\s*(cd|export|set|source|\.)\s");
+    let launcher = pattern!(concat!(
+        r"^(artisan|bash|bun|bundle|console|deno|env|exec|flask|go|java|manage|mix|node|npm|npx|php|pipenv|pnpm|",
+        r"poetry|python3?|rails|rake|ruby|run|runner|sh|tsx|uv|yarn)$",
+    ));
+
+    let step = command.split([';', '&']).find(|step| !step.trim().is_empty() && !preparation.is_match(step))?;
+    step.split_whitespace()
+        .filter(|word| !word.starts_with('-') && !word.contains('='))
+        .filter_map(|word| word.rsplit('/').next()?.split('.').next())
+        .find(|stem| !stem.is_empty() && !launcher.is_match(stem))
+}
+
+/// Makes the names of imported crons unique, and adds their time limits to the plan. Under earlier rules, it gives
+/// them the manifest's defaults instead.
+pub(crate) fn finalize(source: &Source<'_>, draft: &mut Draft) {
+    let has_rule = source.follows(Rule::CronLimits);
+    // If the release does not record its rules, the next deployment would rename the crons again.
+    let keeps_imports = has_rule && draft.env.contains_key(PLAN);
+
+    let mut used_names = BTreeSet::new();
+    let mut conclusions = Vec::new();
+    for cron in draft.processes.iter_mut().flat_map(|process| &mut process.crons) {
+        if !keeps_imports {
+            cron.imported = None;
+        }
+
+        let conclusion = match &mut cron.imported {
+            Some(ImportedCron { name, platform }) => {
+                *name = unique_name(name, &mut used_names);
+                let hours = platform.timeout_hours();
+                format!("the cron `{name}` may run for {hours} hours, as on {}", platform.name())
+            }
+            None => "crons are stopped after 5 minutes, unless a manifest gives them a `timeout`".to_owned(),
+        };
+        conclusions.push((cron.reason.clone(), conclusion));
+    }
+
+    if has_rule {
+        for (place, conclusion) in conclusions {
+            draft.explain(&place, conclusion);
+        }
+    }
+}
+
+/// The name, with a number if another cron already has it.
+fn unique_name(name: &str, used_names: &mut BTreeSet<String>) -> String {
+    if used_names.insert(name.to_owned()) {
+        return name.to_owned();
+    }
+
+    // The cron's position is the number, so that a file with many equal commands needs no long search.
+    let numbered = format!("{name}-{}", used_names.len().saturating_add(1));
+    unique_name(&numbered, used_names)
+}
