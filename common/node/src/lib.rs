@@ -12,6 +12,7 @@ pub mod dotenv;
 mod gate;
 pub mod hostname;
 pub mod http;
+pub mod instance_request;
 pub mod openid;
 pub mod registry;
 pub mod retry;

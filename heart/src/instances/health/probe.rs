@@ -4,18 +4,12 @@ use std::error::Error;
 use std::net::SocketAddr;
 
 use futures_util::future::{Either, select};
-use http::{HeaderName, HeaderValue};
 use http_body_util::{BodyExt as _, Empty};
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CONNECTION, HOST, USER_AGENT};
 use hyper_util::rt::TokioIo;
+use node::instance_request;
 use tokio::net::TcpStream;
-
-/// Without this header, an application that redirects browsers to https would redirect this request too, and hide the
-/// real response.
-const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// How many bytes of an error page to read.
 const PREFIX_BYTES: usize = 1024;
@@ -44,12 +38,8 @@ impl Probe<'_> {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
 
         let address = self.address.to_string();
-        let request = Request::get(self.path)
-            .header(HOST, self.hostname.unwrap_or(&address))
-            .header(USER_AGENT, HeaderValue::from_static("paasmaker-health"))
-            .header(ACCEPT, HeaderValue::from_static("*/*"))
-            .header(FORWARDED_PROTO, HeaderValue::from_static("https"))
-            .header(CONNECTION, HeaderValue::from_static("close"))
+        let request = instance_request::builder(self.hostname.unwrap_or(&address), "paasmaker-health")
+            .uri(self.path)
             .body(Empty::<bytes::Bytes>::new())?;
 
         let exchange = async {

@@ -228,7 +228,7 @@ impl CronCaller {
                 address: &address,
             };
             match redirect::next(&previous, response.status, &response.headers) {
-                Ok(None) => return classify(&response),
+                Ok(None) => return redirect::judge(classify(&response), &call.uri, &next.uri),
                 Ok(Some(redirected)) => next = redirected,
                 Err(message) => {
                     return (CronResult::Failed, format!("{}: {message}", response.status));

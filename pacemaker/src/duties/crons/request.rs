@@ -7,9 +7,10 @@ use bytes::Bytes;
 use common::id::RunId;
 use common::secret::Secret;
 use common::time::Timestamp;
-use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::{HeaderName, HeaderValue, Method, Request};
 use http_body_util::Empty;
+use node::instance_request;
 use pacemaker_views::crons::calls::BasicCredentials;
 
 /// The number of the run, which is the same for all its attempts.
@@ -21,7 +22,7 @@ const ATTEMPT_HEADER: HeaderName = HeaderName::from_static("pm-cron-attempt");
 /// See [`signature`].
 const SIGNATURE_HEADER: HeaderName = HeaderName::from_static("pm-cron-signature");
 /// Tells an application at first glance that this is a cron.
-const CRON_USER_AGENT: HeaderValue = HeaderValue::from_static("paasmaker-cron/1");
+const CRON_USER_AGENT: &str = "paasmaker-cron/1";
 
 /// What all requests of one attempt have in common.
 #[derive(Clone, Debug)]
@@ -45,13 +46,9 @@ pub(super) fn build(
     uri: &str,
     now: Timestamp,
 ) -> Result<Request<Empty<Bytes>>, http::Error> {
-    let mut request = Request::builder()
+    let mut request = instance_request::builder(&origin.host, CRON_USER_AGENT)
         .method(method)
         .uri(uri)
-        .header(HOST, &origin.host)
-        .header(USER_AGENT, CRON_USER_AGENT)
-        .header(ACCEPT, HeaderValue::from_static("*/*"))
-        .header(CONNECTION, HeaderValue::from_static("close"))
         .header(RUN_HEADER, origin.run.0)
         .header(SCHEDULED_HEADER, origin.scheduled.to_string())
         .header(ATTEMPT_HEADER, origin.attempt);
@@ -142,6 +139,8 @@ mod tests {
         let request = build(&origin, &Method::POST, "/tasks/clean?x=1", now).unwrap();
 
         let header = |name: &str| request.headers()[name].to_str().unwrap();
+        assert_eq!(header("host"), "hello.example.com");
+        assert_eq!(header("x-forwarded-proto"), "https");
         assert_eq!(header("pm-cron-run"), "7");
         assert_eq!(header("pm-cron-attempt"), "2");
         assert_eq!(header("pm-cron-scheduled"), "2026-09-21T14:14:00Z");

@@ -71,7 +71,6 @@ async fn redirects_are_followed_only_to_the_same_instance() {
         "http://169.254.169.254/latest/meta-data/",
         "unix:/var/run/docker.sock",
         "//localhost/",
-        "https://hello.example.com/ok",
         "http://127.0.0.1:1/ok",
     ];
     let mut uris: Vec<String> = foreign_urls.map(|to| format!("/moved?{to}")).into();
@@ -91,6 +90,28 @@ async fn redirects_are_followed_only_to_the_same_instance() {
     let followed = world.receiver.calls_of("/ok");
     assert_eq!(followed.len(), uris.len() - foreign_urls.len());
     assert!(followed.iter().all(|call| call.header("pm-cron-attempt") == "1"));
+}
+
+#[tokio::test]
+async fn redirect_to_https_is_followed_at_the_same_instance() {
+    let uri = "/moved?https://hello.example.com/ok";
+    let world = start_world(1, &[uri]).await;
+
+    check(&world, uri, Succeeded, "200 OK, after a redirect to /ok").await;
+
+    let followed = world.receiver.calls_of("/ok");
+    assert_eq!(followed.len(), 1);
+    assert_eq!(followed[0].header("x-forwarded-proto"), "https");
+}
+
+#[tokio::test]
+async fn run_that_is_sent_to_a_login_page_fails() {
+    let uri = "/moved?/ok?next=/moved";
+    let world = start_world(1, &[uri]).await;
+
+    let run = check(&world, uri, Failed, "redirected to the login page /ok").await;
+
+    assert_eq!(run.status, Some(200));
 }
 
 #[tokio::test]
