@@ -44,7 +44,8 @@ struct SizedSegment {
 }
 
 /// Applies the limits of each application. If the logs still take more than `budget`, the largest logs shrink to the
-/// same size. Copies from different nodes are limited separately, like their originals, and so are the commands of crons.
+/// same size. Copies from different nodes are limited separately, like their originals. So are the logs of
+/// the commands of crons.
 ///
 /// # Errors
 /// If a log cannot be read or removed.

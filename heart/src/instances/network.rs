@@ -204,7 +204,7 @@ impl FirewallKeeper {
                 snapshot.borrow().instances.iter().map(|report| (report.id, report.port)).collect()
             });
 
-            let networks = || assignment.instances.iter().filter_map(|instance| instance.network.as_ref());
+            let networks = || assignment.all_instances().filter_map(|instance| instance.network.as_ref());
             if networks().any(|network| network.is_confined) {
                 firewall.offer_ipv6();
             }

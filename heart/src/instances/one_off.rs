@@ -119,7 +119,7 @@ pub(super) async fn remove_files(executor: &Executor, id: InstanceId) {
 
     let removed = host::spawn_blocking(remove).await;
     if !matches!(removed, Ok(Ok(()))) {
-        tracing::warn!(%id, "could not remove the files of a one-off command: the next start of the agent removes them");
+        tracing::warn!(%id, "could not remove the files of a command: the next start of the agent removes them");
     }
 }
 
