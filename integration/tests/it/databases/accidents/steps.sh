@@ -99,9 +99,12 @@ late_secret_reaches_the_bucket() {
     local began=$SECONDS
     eventually prints tar find buckets -name '*.tar' -newer changed
     ((SECONDS - began < 60))
+    # A bucket gives the time of an object in whole seconds, so within one second, a later backup seems older.
+    eventually is_later_second "$(date +%s)"
     # The cluster's backup does not know this one.
     pm service backup "$engine" db
 }
+is_later_second() { (($(date +%s) > $1)); }
 new_server() {
     echo "$1" >node
     pm up --minimal "$1" --restore lines --yes 2>&1 | prints 'newer than its code' cat
