@@ -133,6 +133,11 @@ fn worker_that_did_not_run_before_is_reported_but_not_rolled_back() {
         let second = world.deploy_ok(&with_worker());
 
         keep_crashing(&mut world, second, "work");
+        // The world's hearts report the error only while the worker waits for its restart.
+        for _ in 0..10 {
+            crash(&mut world, second, 10_000, |name| name == "work");
+            world.step();
+        }
 
         assert_eq!(rollback_count(&world, second.application), 0, "{past}");
         let [alert] = alerts(&world.state, world.now).try_into().unwrap();
