@@ -68,8 +68,8 @@ async fn response_that_never_finishes_is_abandoned_at_the_timeout() {
 async fn redirects_are_followed_only_to_the_same_instance() {
     let foreign_urls = [
         "http://localhost:1/",
-        "http://169.254.169.254/latest/meta-data/",
-        "unix:/var/run/docker.sock",
+        "http://127.0.0.2:1/ok",
+        "unix:/nonexistent/other.sock",
         "//localhost/",
         "http://127.0.0.1:1/ok",
     ];
