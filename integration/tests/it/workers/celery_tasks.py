@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, signals
 
 LEDGER = Path(os.environ["LEDGER"])
 
@@ -13,6 +13,12 @@ app = Celery("celery_tasks", broker=os.environ["REDIS_URL"])
 # With these settings, a busy worker reserves no further task.
 app.conf.task_acks_late = True
 app.conf.worker_prefetch_multiplier = 1
+
+
+@signals.worker_ready.connect
+def fetch_sooner(sender, **_):
+    """With these settings, the event loop sleeps for up to a second after each task, unless a timer wakes it."""
+    sender.timer.call_repeatedly(0.02, lambda: None)
 
 
 def record(event, number):
