@@ -149,6 +149,7 @@ async fn shell_as_process_1_does_not_end_an_image_while_its_worker_finishes() ->
     .await?;
     assert_has(&log, &["task finished", ", as requested"]);
     assert!(!log.contains("next command"), "{log}");
+    dev.mark_passed();
     Ok(())
 }
 

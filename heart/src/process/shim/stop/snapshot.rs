@@ -154,15 +154,17 @@ impl TreeReader<'_> {
 #[derive(PartialEq, Eq)]
 struct Input {
     file: PathBuf,
-    /// The line of `fdinfo` that says how the file was opened.
-    flags: String,
+    /// Whether the file was opened for reading, writing or both. Programs such as Node.js change its other flags.
+    access_mode: i32,
 }
 
 impl Input {
     fn of(pid: u32) -> Option<Self> {
         let file = fs::read_link(format!("/proc/{pid}/fd/0")).ok()?;
-        let flags = read_proc(pid, "fdinfo/0").lines().find(|line| line.starts_with("flags:"))?.to_owned();
-        Some(Self { file, flags })
+        let details = read_proc(pid, "fdinfo/0");
+        let octal_flags = details.lines().find_map(|line| line.strip_prefix("flags:"))?;
+        let flags = i32::from_str_radix(octal_flags.trim(), 8).ok()?;
+        Some(Self { file, access_mode: flags & libc::O_ACCMODE })
     }
 }
 
