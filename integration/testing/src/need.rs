@@ -115,10 +115,8 @@ pub const AIOSMTPD: Need =
 /// A client of MongoDB, for the system's Python.
 pub const PYMONGO: Need =
     new("PyMongo", "apt-get install python3-pymongo", || succeeds("/usr/bin/python3", &["-c", "import pymongo"]));
-/// A task queue and its client of Redis, for the system's Python.
-pub const CELERY: Need = new("Celery", "apt-get install python3-celery python3-redis", || {
-    succeeds("/usr/bin/python3", &["-c", "import celery, redis"])
-});
+/// A task queue for Python. The version of Debian 12 loses a task that arrives while an idle worker stops.
+pub const CELERY: Need = new("Celery", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/celery/bin/celery"));
 /// The framework, for the system's PHP.
 pub const LARAVEL: Need = new("Laravel", "apt-get install php-cli php-laravel-framework", || {
     existing_path("/usr/share/php/Illuminate/autoload.php")

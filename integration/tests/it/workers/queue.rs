@@ -17,8 +17,8 @@ pub(super) const CELERY: Queue = Queue {
     name: "Celery",
     needs: &[need::CELERY],
     files: &[("celery_tasks.py", include_str!("celery_tasks.py"))],
-    worker_command: "/usr/bin/python3 -m celery --app celery_tasks worker --pool prefork --concurrency 1",
-    feed_command: "/usr/bin/python3 celery_tasks.py",
+    worker_command: "/opt/paasmaker-tests/celery/bin/celery --app celery_tasks worker --pool prefork --concurrency 1",
+    feed_command: "/opt/paasmaker-tests/celery/bin/python celery_tasks.py",
 };
 
 pub(super) const SIDEKIQ: Queue = Queue {
