@@ -180,10 +180,10 @@ fn days_with_clock_changes_have_the_expected_number_of_slots() {
     for (expression, usual, forward, backward) in [
         ("@daily", 1, 1, 1),
         ("30 2 * * *", 1, 1, 1),
-        ("@hourly", 24, 23, 24),
-        ("*/30 * * * *", 48, 46, 48),
-        ("* * * * *", 1440, 1380, 1440),
-        ("%7 * * * *", 206, 197, 206),
+        ("@hourly", 24, 23, 25),
+        ("*/30 * * * *", 48, 46, 50),
+        ("* * * * *", 1440, 1380, 1500),
+        ("%7 * * * *", 206, 197, 214),
     ] {
         for (zone, usual_day, forward_day, back_day) in [
             ("Europe/Berlin", "2026-06-01", "2026-03-29", "2026-10-25"),

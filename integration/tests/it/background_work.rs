@@ -6,11 +6,16 @@ use serde_json::json;
 
 use crate::support::{deploy, pm_line};
 
-/// A worker whose task outlasts the test.
-const BUSY_WORKER: &str = "import signal, time
+/// The code of a worker whose task lasts until the shared file `done` exists.
+fn busy_worker(dev: &DevProcess) -> String {
+    format!(
+        "import os, signal, time
 signal.signal(signal.SIGTERM, lambda *_: print('finishing the task'))
-time.sleep(600)
-";
+while not os.path.exists('{}/done'): time.sleep(0.2)
+",
+        dev.shared().display()
+    )
+}
 
 /// An application with a server, and a worker that has a grace period of six seconds.
 fn shop(worker_code: &str) -> Result<TestApp> {
@@ -38,7 +43,7 @@ fn assert_contains(text: &str, parts: &[&str]) {
 #[tokio::test]
 async fn killed_worker_is_reported_with_a_command_that_gives_it_more_time() -> Result<()> {
     let dev = DevProcess::start().await?;
-    deploy(&dev, &shop(BUSY_WORKER)?).await?;
+    deploy(&dev, &shop(&busy_worker(&dev))?).await?;
     let killed = ["of `worker` (release 1) was killed", "`pm set shop --type worker stop.grace=5m`"];
 
     let stopped = pm_line(&dev, "stop shop --yes").await?.stderr;
@@ -57,7 +62,7 @@ async fn killed_worker_is_reported_with_a_command_that_gives_it_more_time() -> R
 #[tokio::test]
 async fn changes_name_the_warm_release_and_the_finishing_workers() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut application = shop(BUSY_WORKER)?;
+    let mut application = shop(&busy_worker(&dev))?;
     application.set("/instances/1/stop/grace", "5m".into())?;
     deploy(&dev, &application).await?;
     let still_running = [
@@ -81,6 +86,9 @@ async fn changes_name_the_warm_release_and_the_finishing_workers() -> Result<()>
 
     let scaled = pm_line(&dev, "scale shop worker=0").await?.stderr;
     assert_contains(&scaled, &["of `worker` (release 2) is finishing its work"]);
+
+    // Otherwise, the cluster would wait for the grace period when the test ends.
+    std::fs::write(dev.shared().join("done"), "")?;
     dev.mark_passed();
     Ok(())
 }

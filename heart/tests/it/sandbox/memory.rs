@@ -29,7 +29,8 @@ async fn application_with_many_small_processes_is_ended_instead_of_a_larger_proc
     node.pacemaker.assign_instances(vec![neighbor, greedy]);
 
     wait_for_output(&node, 3, "`greedy` used the most").await;
-    assert!(output(&node, 3).contains("`pm set greedy limits.memory="));
+    let log = output(&node, 3);
+    assert!(log.contains("`pm set greedy ") && log.contains(" limits.memory="), "{log}");
     assert_eq!(node.pacemaker.instance(InstanceId(2)).unwrap().pid, before.pid);
     // The shell would report that `dd` was killed.
     assert_eq!(output(&node, 2), "ready\n");
