@@ -18,7 +18,7 @@ use crate::applications::{self, background};
 use crate::crons::explain::describe_crons;
 use crate::data::restores::dropped;
 use crate::data::standbys::postgres::explain::describe_standbys;
-use crate::definition::rollbacks::describe_auto_rollback;
+use crate::definition::rollbacks::explain_auto_rollback;
 use crate::health::condition;
 use crate::health::databases::describe_dead_databases;
 use crate::instances::explain::{instance_lines, instance_sentence};
@@ -53,7 +53,7 @@ pub fn explain_application(state: &State, application: ApplicationId, reports: &
 
     for version in application.versions.values().rev() {
         // A rollback is shown until a newer version is current.
-        if let Some(reason) = describe_auto_rollback(state, application, version)
+        if let Some(reason) = explain_auto_rollback(state, application, version)
             && application.current.is_none_or(|current| version.number > current)
         {
             let number = version.number;

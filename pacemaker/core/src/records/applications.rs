@@ -329,6 +329,9 @@ pub struct Version {
     /// Why the platform rolled the version back, if it did.
     #[serde(rename = "retreat")]
     pub auto_rollback_reason: Option<String>,
+    /// The last output of the crash that caused that rollback. Its instances forget it when they are stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash_output: Option<String>,
     /// True until it has been current. It may have failed, been aborted, or only been deployed for a test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,

@@ -108,8 +108,12 @@ pub(crate) fn roll_back(change: &mut Transition<'_>, id: ApplicationId, from: Ve
         return Err(stale(format!("application {id} need not be rolled back")));
     };
 
-    let target = VersionTarget::new(id, version);
-    roll_back_automatically(change, from, target, reason)?;
+    let crashing = change.state.applications.get(&id).and_then(Application::current_version);
+    let output = crashing.and_then(|crashing| crashes::crash_output(change.state, crashing));
+    roll_back_automatically(change, from, VersionTarget::new(id, version), reason)?;
+    if let Some(crashing) = change.version(id, from) {
+        crashing.crash_output = output;
+    }
 
     // If the stopped version does not start again, another attempt would not help.
     if let Some(application) = change.application(id) {

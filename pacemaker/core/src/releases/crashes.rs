@@ -54,6 +54,16 @@ fn type_crash_reason(state: &State, version: &Version, spec: &InstanceTypeSpec) 
     instances.all(is_crashing).then(|| truncate_message(&message))
 }
 
+/// The last output of the instance that has crashed most often. None if the protocol version cannot store it.
+pub(super) fn crash_output(state: &State, version: &Version) -> Option<String> {
+    if !state.supports(Feature::CrashingWorkers) {
+        return None;
+    }
+
+    let instance = state.instances_of(version).max_by_key(|instance| instance.seen.restarts)?;
+    Some(instance.seen.failure.as_ref()?.output_tail.clone())
+}
+
 /// True if no instance of a version was restarted recently.
 pub fn has_stayed_up(state: &State, application: &Application, version: VersionNumber) -> bool {
     if !state.supports(Feature::RestartsDuringWatch) {

@@ -280,6 +280,7 @@ impl Deploy {
             imported: latest.map(|version| version.imported.clone()).unwrap_or_default(),
             seeds: latest.map(|version| version.seeds.clone()).unwrap_or_default(),
             stable_types: BTreeSet::new(),
+            crash_output: None,
             is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
 

@@ -100,6 +100,7 @@ fn copy_version(change: &Transition<'_>, application: &Application, version: &Ve
         untouched: BTreeSet::new(),
         adopted: BTreeMap::new(),
         stable_types: BTreeSet::new(),
+        crash_output: None,
         is_untried: change.state.supports(Feature::AutomaticRollbacks),
         ..version.clone()
     };

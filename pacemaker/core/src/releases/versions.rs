@@ -210,6 +210,7 @@ pub(super) fn make_current(
 
     if let Some(version) = change.version(target.application, target.version) {
         version.auto_rollback_reason = None;
+        version.crash_output = None;
         version.quantities = scaled.quantities;
     }
     Ok(begin_job(change, kind, target, &steps))

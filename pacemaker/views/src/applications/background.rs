@@ -54,10 +54,13 @@ fn finishing_workers_of_type(
         .filter(|instance| instance.instance_type == spec.name && instance.seen.pid.is_some())
         .filter_map(|instance| {
             let is_wanted = desired.of(instance.id) == DesiredInstance::Running;
-            let signal_time = match instance.seen.state {
-                InstanceState::Stopping => instance.since,
-                InstanceState::Starting | InstanceState::Running if !is_wanted => now,
-                _ => return None,
+            let is_working = matches!(instance.seen.state, InstanceState::Starting | InstanceState::Running);
+            let signal_time = if instance.seen.state == InstanceState::Stopping {
+                instance.since
+            } else if is_working && !is_wanted {
+                now
+            } else {
+                return None;
             };
             Some(FinishingWorker {
                 instance: instance.id,

@@ -27,7 +27,7 @@ use crate::data::copies;
 use crate::data::restores::dropped;
 use crate::data::risks::risk_of;
 use crate::data::standbys::postgres::explain::standby_view;
-use crate::definition::rollbacks::describe_auto_rollback;
+use crate::definition::rollbacks::explain_auto_rollback;
 use crate::health::condition;
 use crate::jobs::story::{self, story_of};
 use crate::routes::addresses::{self, Addresses};
@@ -123,7 +123,7 @@ fn version_view(state: &State, application: &Application, version: &Version) -> 
         change: version.change.clone(),
         changed_variables: version.changed_variables.clone(),
         revision: version.revision.clone(),
-        auto_rollback_reason: describe_auto_rollback(state, application, version),
+        auto_rollback_reason: explain_auto_rollback(state, application, version),
         recipe: version.spec.recipe.clone(),
         is_untried: version.is_untried,
         tools: tool_views(state, application, version),

@@ -1,6 +1,7 @@
 //! The risks of going back to an earlier release: its secrets return, and its code meets newer data.
 
 use common::api::comparison::{Difference, Risk};
+use common::error_line::error_line;
 use common::job::{Job, JobKind};
 use pacemaker_core::definition::compare::{self, Effect};
 use pacemaker_core::lookups::definitions::{self, definition_of};
@@ -65,6 +66,18 @@ pub(crate) fn describe_auto_rollback(state: &State, application: &Application, v
         keys.join("`, `"),
         state.application_argument(application.id)
     ))
+}
+
+/// Like [`describe_auto_rollback`], with the error that the crashing release has printed.
+pub(crate) fn explain_auto_rollback(state: &State, application: &Application, version: &Version) -> Option<String> {
+    let description = describe_auto_rollback(state, application, version)?;
+    let output = version.crash_output.as_deref().unwrap_or_default();
+    let last_line = || output.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned);
+
+    Some(match error_line(output).or_else(last_line) {
+        Some(line) => format!("{description}. It printed: {line}"),
+        None => description,
+    })
 }
 
 /// The comparison of an automatic rollback, which no request has asked for. None for other jobs.

@@ -183,9 +183,10 @@ fn rolled_back(state: &State, job: &Job) -> Option<Alert> {
         .find_map(|version| Some((version, describe_auto_rollback(state, application, version)?)))?;
 
     let argument = state.application_argument(application.id);
-    let text = format!("{reason}\nVersion {current} is current again. `pm logs {argument}` shows the output.");
+    let text = format!("{reason}\nVersion {current} is current again. `pm why {argument}` shows the details.");
     let summary = format!("release {} was rolled back automatically", version.number);
-    Some(alert::alert(state, application.id, "rollback", &summary, &text)?.at(job.finished?))
+    let alert = alert::alert(state, application.id, "rollback", &summary, &text)?;
+    Some(alert.with_output(version.crash_output.as_deref().unwrap_or_default()).at(job.finished?))
 }
 
 /// A release that lost its weight because it was worse than the current release.
