@@ -247,8 +247,7 @@ type AllPeers = BTreeMap<InstanceId, Vec<Peer>>;
 
 fn peers_of(assignment: &Assignment) -> AllPeers {
     assignment
-        .instances
-        .iter()
+        .all_instances()
         .filter_map(|assigned| Some((assigned.id, assigned.network.as_ref()?.peers.clone())))
         .collect()
 }

@@ -5,11 +5,12 @@
 //! all of that, and skips the IDs that may have been assigned since. Version numbers are counted per application, for
 //! people. A lost version number may be assigned again, because no running program depends on it.
 
-use common::id::Generation;
+use common::id::{Generation, NodeId};
 use common::node::NodeDescription;
 use common::time::Span;
 
 use crate::consequences;
+use crate::crons::assigned::lose_commands_on;
 use crate::data::backups::cluster::resume_cluster_backups;
 use crate::nodes::describe::{self, check_description};
 use crate::records::cluster::Counters;
@@ -25,15 +26,17 @@ const SMALL_GAP: u64 = 100;
 const LARGE_GAP: u64 = 1_000_000;
 const MINUTE_MS: u64 = 60_000;
 
-/// Makes this copy the newest of all, as of `index`, which must be after every log entry that any program can have
-/// seen. `elapsed` is the time since the last change in this copy. The same copy may be used for several
+/// Makes this copy the newest of all, as of the context's index, which must be after every log entry that any program
+/// can have seen. `elapsed` is the time since the last change in this copy. The same copy may be used for several
 /// recoveries, and must be newer each time.
 ///
 /// This copy replaces what hearts and routers have: instances that it does not contain are stopped, and routes
 /// that it does not contain are removed. Earlier acknowledgments are void.
-pub fn supersede(state: &mut State, index: Generation, elapsed: Span) {
+pub fn supersede(state: &mut State, context: ApplyContext, elapsed: Span) {
+    let index = context.index;
     skip_ahead(&mut state.counters, elapsed);
     state.applied = index;
+    lose_cron_commands(state, context);
 
     // Assignments, jobs, instances and switches become newer than anything that a client has seen.
     for node in state.nodes.values_mut() {
@@ -60,6 +63,17 @@ pub fn supersede(state: &mut State, index: Generation, elapsed: Span) {
         *changed = index;
     }
     state.changed_routes = state.route_changes.keys().map(|id| (index, *id)).collect();
+}
+
+/// Takes the commands of crons out of the assignments. They may have finished long ago, and a heart that has forgotten
+/// that would run them again.
+fn lose_cron_commands(state: &mut State, context: ApplyContext) {
+    let nodes: Vec<NodeId> = state.cron_index.commands.keys().copied().collect();
+    for node in nodes {
+        let mut change = Transition::new(state, context);
+        lose_commands_on(&mut change, node, "the cluster was recovered from a copy of its state");
+        consequences::finish(change);
+    }
 }
 
 /// Adds the machine on which a backup is restored, right after [`supersede`].

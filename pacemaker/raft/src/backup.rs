@@ -72,9 +72,9 @@ impl StateCopy {
         let first_id = skip_ahead(last_id, 0, elapsed);
         let index = Generation(first_id.index());
         image.replica.now = image.replica.now.max(now);
-        recovery::supersede(&mut image.replica.state, index, elapsed);
-
         let context = ApplyContext { now: image.replica.now, index };
+        recovery::supersede(&mut image.replica.state, context, elapsed);
+
         let added = recovery::add_restored_node(&mut image.replica.state, description, context);
         let Outcome::Node(node) = added.map_err(io::Error::other)? else {
             return Err(io::Error::other("the machine did not become a node"));

@@ -16,7 +16,7 @@ use futures_util::{Stream, TryStreamExt as _};
 use host::is_full;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot};
-use pacemaker_core::command::{AdoptProtocol, Command, Outcome, Rejection};
+use pacemaker_core::command::{AdoptProtocol, ApplyContext, Command, Outcome, Rejection};
 use pacemaker_core::recovery;
 use tokio::sync::watch;
 
@@ -86,7 +86,8 @@ impl StateMachine {
         self.applied = Some(first_id);
 
         let mut replica = self.replica.copy();
-        recovery::supersede(&mut replica.state, Generation(first_id.index()), elapsed);
+        let context = ApplyContext { now: replica.now, index: Generation(first_id.index()) };
+        recovery::supersede(&mut replica.state, context, elapsed);
         let image = Image {
             meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
             replica,

@@ -145,17 +145,16 @@ fn is_command(application: &Application, run: &CronRun) -> bool {
     run.command.is_some() || spec.is_some_and(|spec| spec.command.is_some())
 }
 
-/// Fails the commands that would continue to write to an application's old files, and report success.
+/// Fails the commands that would continue to work on an application's data after it was replaced, and report success.
 pub(crate) fn interrupt_commands(change: &mut Transition<'_>, id: ApplicationId) {
     let Some(application) = change.state.applications.get(&id) else {
         return;
     };
 
     let runs: Vec<RunId> = commands_of(change.state, application).map(|run| run.id).collect();
-    let message = "it was stopped because the application's files were being replaced";
-    let end = AttemptEnd::without_answer(CronResult::Failed, change.now(), message);
+    let message = "it was stopped because the application's data was being replaced";
     for run in runs {
-        end_attempt(change, run, &end);
+        stop_command(change, run, &AttemptEnd::without_answer(CronResult::Failed, change.now(), message));
         change.touch_crons(id);
     }
 }
@@ -165,24 +164,31 @@ pub(super) fn give_up_command(change: &mut Transition<'_>, id: RunId, at: Timest
     let Some(run) = change.state.cron_runs.get(&id) else {
         return;
     };
-    let Some(command) = run.running_command() else {
-        return;
-    };
 
-    let (result, message) = if is_node_silent(change.state, command) {
-        (CronResult::Lost, format!("the result is unknown: node {}, which ran it, stopped answering", command.node))
-    } else {
-        (CronResult::TimedOut, timeout_message(run.timeout))
-    };
-    end_attempt(change, id, &AttemptEnd::without_answer(result, at, &message));
+    let message = timeout_message(run.timeout);
+    stop_command(change, id, &AttemptEnd::without_answer(CronResult::TimedOut, at, &message));
 }
 
-/// Records the commands of a node that is being removed as lost.
-pub(crate) fn lose_commands_on(change: &mut Transition<'_>, node: NodeId) {
+/// Ends an attempt, so that its node stops the command. A silent node may not learn of that, so the attempt is lost.
+fn stop_command(change: &mut Transition<'_>, id: RunId, end: &AttemptEnd<'_>) {
+    let Some(command) = change.state.cron_runs.get(&id).and_then(CronRun::running_command) else {
+        return;
+    };
+    if !is_node_silent(change.state, command) {
+        end_attempt(change, id, end);
+        return;
+    }
+
+    let message = format!("the result is unknown: node {}, which ran it, stopped answering", command.node);
+    end_attempt(change, id, &AttemptEnd::without_answer(CronResult::Lost, end.at, &message));
+}
+
+/// Records the commands of a node as lost, because of an event such as "node 2 was removed".
+pub(crate) fn lose_commands_on(change: &mut Transition<'_>, node: NodeId, event: &str) {
     let runs: Vec<(RunId, ApplicationId)> =
         commands_on(change.state, node).map(|run| (run.id, run.application)).collect();
 
-    let message = format!("the result is unknown: node {node}, which ran it, was removed");
+    let message = format!("the result is unknown: {event}");
     let end = AttemptEnd::without_answer(CronResult::Lost, change.now(), &message);
     for (run, application) in runs {
         end_attempt(change, run, &end);

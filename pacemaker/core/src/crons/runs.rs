@@ -195,6 +195,12 @@ fn update_assignment(change: &mut Transition<'_>, id: RunId, node: NodeId) {
         }
     }
 
+    // The password of an earlier release is revoked only after its commands, so the application must be examined again.
+    let current = change.state.applications.get(&run.application).and_then(|application| application.current);
+    if current != Some(run.version) {
+        change.touch_crons(run.application);
+    }
+
     let index = change.index();
     if let Some(node) = change.node(node) {
         node.assignment_generation = index;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, NodeId};
 
+use crate::crons::assigned::commands_of;
 use crate::data::standbys::postgres;
 use crate::lookups::services;
 use crate::records::applications::{Application, Version};
@@ -52,7 +53,7 @@ pub(crate) fn renew_peers(change: &mut Transition<'_>, id: ApplicationId) {
             || version.types().any(InstanceTypeSpec::wants_network)
     };
     let caller_versions = callers
-        .into_iter()
+        .iter()
         .flat_map(|caller| caller.versions.values())
         .filter(|version| !version.instances.is_empty() && has_network(version));
 
@@ -64,10 +65,14 @@ pub(crate) fn renew_peers(change: &mut Transition<'_>, id: ApplicationId) {
         .filter_map(|(_, server)| state.applications.get(server))
         .flat_map(|server| server.versions.values());
 
+    let command_nodes =
+        callers.iter().flat_map(|caller| commands_of(state, caller)).filter_map(|run| Some(run.command.as_ref()?.node));
+
     let nodes: BTreeSet<NodeId> = caller_versions
         .chain(server_versions)
         .flat_map(|version| state.instances_of(version))
         .map(|instance| instance.node)
+        .chain(command_nodes)
         .collect();
     let index = change.index();
     for node in nodes {

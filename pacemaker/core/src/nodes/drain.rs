@@ -118,7 +118,7 @@ impl LogCommand for RemoveNode {
         for job in builds.into_iter().flatten() {
             lose_builder(change, job, id);
         }
-        lose_commands_on(change, id);
+        lose_commands_on(change, id, &format!("node {id}, which ran it, was removed"));
 
         let record = change.state.nodes.get(&id).cloned();
         change.remove_node_record(id);

@@ -17,6 +17,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
+use crate::crons::assigned::interrupt_commands;
 use crate::data::archives::recovery::{self, OrderRecovery};
 use crate::data::backups;
 use crate::data::backups::sets::restore_set;
@@ -309,6 +310,7 @@ fn restore_point(
     restore_together(change, id, &backups)?;
     // A command that was started after the point would write to the restored data.
     end_runs(change, id);
+    interrupt_commands(change, id);
     work.stage = ReturnStage::Restoring;
     Ok(())
 }

@@ -314,7 +314,8 @@ impl World {
     pub(crate) fn recover_from(&mut self, copy: State) {
         self.state = copy;
         self.index += 1_000_000_000;
-        recovery::supersede(&mut self.state, Generation(self.index), Span(0));
+        let context = ApplyContext { now: self.now, index: Generation(self.index) };
+        recovery::supersede(&mut self.state, context, Span(0));
         let violations = invariants::invariants(&self.state);
         assert!(violations.is_empty(), "{violations:#?}");
 

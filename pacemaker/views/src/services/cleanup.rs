@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, Generation};
 use pacemaker_core::State;
+use pacemaker_core::crons::assigned::commands_of;
 use pacemaker_core::instances::desired::has_no_process;
 use pacemaker_core::lookups::services;
 use pacemaker_core::records::applications::{Application, VersionGoal};
@@ -82,11 +83,13 @@ fn can_revoke(state: &State, application: &Application, rotation: Rotation) -> b
 
     is_rolled_out
         && earlier_instances.all(|instance| has_no_process(instance.seen.state))
+        && commands_of(state, application).all(|run| run.version >= rotation.since)
         && services::borrowers(state, application.id).all(|(borrower, _)| {
             borrower.job.is_none()
                 && borrower.warm.is_none()
                 && !renewal::is_outdated(state, borrower.id)
                 && !has_stopping_release(state, borrower)
+                && commands_of(state, borrower).all(|run| borrower.current == Some(run.version))
         })
 }
 

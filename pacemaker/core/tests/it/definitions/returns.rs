@@ -9,8 +9,10 @@ use common::job::JobState;
 use common::secret::Secret;
 use pacemaker_core::command::{AbortJob, ChangeRule, ChangeWorkspace, Command, RestoreData};
 use pacemaker_core::data::backups;
+use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::services::ServiceReference;
+use pacemaker_views::crons::views::cron_run;
 use pacemaker_views::definition::previous_code;
 
 use super::points::{SERVICES, id, return_to, shop, shop_manifest, write};
@@ -162,6 +164,19 @@ fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_ne
     assert_runs(&mut world);
     before.definition.access.login = true;
     assert_eq!(snapshot(&world), before);
+}
+
+#[test]
+fn command_of_a_cron_is_stopped_before_the_data_of_a_point_is_loaded() {
+    let mut world = shop();
+    deploy(&mut world, DEFAULT, &shop_manifest("crons: [{runspec: '@yearly', name: wipe, command: ./wipe}]"));
+    let run = world.start_cron_command(id(&world), "web/wipe");
+
+    let command = return_to(&world, 1, false);
+    submit(&mut world, &command).unwrap();
+    serve_until(&mut world, |world| backups::pending_orders(&world.state).iter().any(|due| due.order.replaces_data()));
+
+    assert_eq!(cron_run(&world.state, run).unwrap().phase, RunPhase::Failed);
 }
 
 #[test]

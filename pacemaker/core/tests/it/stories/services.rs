@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::application::{ServiceSpec, VersionSpec};
+use common::application::{CronSpec, ServiceSpec, VersionSpec};
 use common::assignment::{ServiceCredentials, service_credentials};
 use common::id::{Generation, JobId, PluginName, ServiceName};
 use common::job::{JobState, StepName};
@@ -10,8 +10,8 @@ use common::manifest::service::POSTGRES;
 use common::node::Role;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService, Outcome,
-    PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, Rollback,
+    AbortCronRun, AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService, Outcome,
+    PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, RenewServices, Rollback,
 };
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::VersionTarget;
@@ -22,9 +22,11 @@ use pacemaker_views::definition;
 use pacemaker_views::instances::assignment;
 use pacemaker_views::jobs::explain::explain_job;
 use pacemaker_views::releases::overrides;
+use pacemaker_views::services::cleanup::cleanups;
 use pacemaker_views::services::{ServiceGoal, ServiceWork, service_work, waits_for_services};
 use pacemaker_views::toolchains::servers;
 
+use crate::crons::world::cron;
 use crate::generators::node;
 use crate::world::{Behaviour, World};
 
@@ -215,6 +217,31 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     let delete = Command::DeleteService(DeleteService { application, service: service.name });
     world.apply(&delete).unwrap();
     assert!(world.state.applications().is_empty(), "nothing is left");
+}
+
+#[test]
+fn old_password_is_revoked_only_after_the_command_of_a_cron_that_has_it() {
+    let mut world = World::new(78, 1);
+    world.apply(&offer_to(&[])).unwrap();
+    let database = ServiceSpec::new("db".parse().unwrap(), POSTGRES.parse().unwrap());
+    let mut spec = VersionSpec { services: vec![database.clone()], ..hello(1) };
+    let report = CronSpec { uri: String::new(), command: Some("./report".to_owned()), ..cron("report", "@yearly") };
+    spec.instance_types[0].crons = vec![report];
+    let (job, VersionTarget { application, .. }) = deploy(&mut world, &spec);
+    record(&mut world, job, service_credentials(&spec.services));
+    world.finish(job);
+    let run = world.start_cron_command(application, "web/report");
+
+    let rotate = RenewServices { application, rotate: Some(database.name) };
+    let job = job_of(&world.apply(&Command::RenewServices(rotate)).unwrap());
+    record(&mut world, job, service_credentials(&spec.services));
+    world.finish(job);
+    world.run_for(20_000);
+
+    assert_eq!(cleanups(&world.state, Generation(0)), []);
+    let before = world.state.applied();
+    world.apply(&Command::AbortCronRun(AbortCronRun { run })).unwrap();
+    assert_eq!(cleanups(&world.state, before)[0].task, CleanupKind::Retire(1));
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::id::{Generation, NodeId, RunId};
+use common::id::{ApplicationId, Generation, NodeId, RunId};
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome, ReportCronRuns};
+use pacemaker_core::command::{
+    AbandonCronRuns, AssignCronCommand, Command, DecideCrons, Outcome, ReportCronRuns, StartCronRun,
+};
 use pacemaker_core::crons::reports;
 use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
 use pacemaker_views::crons::calls::{self, cron_call};
@@ -25,7 +27,7 @@ pub(crate) struct Crons {
     rested: Option<Generation>,
     in_flight: BTreeSet<(Timestamp, RunId, u32)>,
     /// How many first attempts each slot of each cron had.
-    pub(crate) fired: BTreeMap<(common::id::ApplicationId, String, Timestamp), u32>,
+    pub(crate) fired: BTreeMap<(ApplicationId, String, Timestamp), u32>,
 }
 
 impl Crons {
@@ -48,6 +50,24 @@ impl Crons {
 impl World {
     fn wall(&self) -> Timestamp {
         self.now.after(AHEAD)
+    }
+
+    /// Runs a cron such as `web/report` by hand, and assigns its command to the first node. It never ends by itself.
+    pub(crate) fn start_cron_command(&mut self, application: ApplicationId, cron: &str) -> RunId {
+        self.apply(&Command::StartCronRun(StartCronRun { application, cron: cron.parse().unwrap() })).unwrap();
+
+        let runner = NodeId(1);
+        let at = self.wall();
+        let decisions = self.crons.planner.plan(&self.state, at, runner, &BTreeSet::new());
+        let outcome = self.apply(&Command::DecideCrons(DecideCrons { runner, at, decisions }));
+        let Ok(Outcome::CronsDecided { grants }) = outcome else {
+            panic!("decisions are never refused as a whole");
+        };
+        let grant = grants.into_iter().flatten().next().unwrap();
+
+        let assign = AssignCronCommand { grant, runner, node: runner, arguments: vec!["./report".to_owned()] };
+        self.apply(&Command::AssignCronCommand(assign)).unwrap();
+        grant.run
     }
 
     /// Elects a new leader of crons. The previous leader may die, which abandons its requests in flight.

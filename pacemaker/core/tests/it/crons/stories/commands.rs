@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use common::api::runs::{CommandOrigin, RunEnd};
 use common::application::{CronSpec, Overlap, VersionSpec};
 use common::assignment::{AssignedCommand, CommandEnd, HeartReport};
-use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
+use common::id::{ApplicationId, Generation, NodeId, RunId, VersionNumber};
 use common::protocol::ProtocolVersion;
+use common::time::Span;
 use pacemaker_core::command::{
     AbortCronRun, Act, AdoptProtocol, AssignCronCommand, Command, DeleteApplication, DrainNode, RejectionCode,
     RemoveNode, ReportCronRuns, Restart, Rollback, SetStopped,
@@ -15,6 +16,8 @@ use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::records::crons::decision::CronGrant;
+use pacemaker_core::records::outcome::ApplyContext;
+use pacemaker_core::recovery;
 use pacemaker_views::commands::running_on;
 use pacemaker_views::crons::commands::ended_commands;
 use pacemaker_views::crons::views::{cron_run, cron_run_view};
@@ -195,4 +198,29 @@ fn command_on_a_silent_node_is_lost_only_after_its_timeout_and_is_not_repeated()
     assert_eq!(waiting.outcome, "node 1 does not answer");
     assert_eq!(world.phases(application, "report"), [RunPhase::Lost]);
     assert_eq!(assigned(&world), []);
+}
+
+#[test]
+fn recovered_cluster_does_not_assign_a_command_again() {
+    let (mut world, _, run) = running(report_cron());
+    let context = ApplyContext { now: world.wall(), index: Generation(1_000_000_000) };
+
+    recovery::supersede(&mut world.state, context, Span(0));
+
+    assert_eq!(phase(&world, run), RunPhase::Lost);
+    assert_eq!(assigned(&world), []);
+}
+
+#[test]
+fn command_does_not_get_the_long_grace_period_of_its_type() {
+    let (mut world, application, _) = running(report_cron());
+    exit(&mut world, 0);
+    let mut patient = spec(report_cron());
+    patient.instance_types[0].stop.grace = Span::seconds(900);
+    world.deploy(&patient);
+
+    world.start_run(application, "report").unwrap();
+    assign_next(&mut world);
+
+    assert_eq!(assigned(&world)[0].instance.stop.grace, Span::seconds(30));
 }
