@@ -6,7 +6,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::api::runs::RunEnd;
 use crate::application::image::ImageSpec;
 use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
 use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
@@ -14,7 +13,7 @@ use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId, NodeId, ServiceName,
     VersionId, VersionNumber, WorkspaceStub,
 };
-use crate::instance::{Failure, InstanceGoal, InstanceState};
+use crate::instance::{Failure, InstanceGoal, InstanceState, RunEnd};
 use crate::isolation::Boundary;
 use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
 use crate::network::Network;

@@ -156,3 +156,20 @@ pub enum FailureCode {
     /// The start was aborted.
     Aborted,
 }
+
+/// How a one-off command ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunEnd {
+    /// The exit code, or 128 plus the number of the signal that ended it. None if it did not start.
+    pub code: Option<u8>,
+    /// Why it did not start, or was ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+impl RunEnd {
+    /// An end without an exit code, with the reason.
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self { code: None, message: Some(message.into()) }
+    }
+}

@@ -11,6 +11,7 @@ use crate::assignment::AssignedInstance;
 use crate::id::{
     ApplicationId, ApplicationName, InstanceId, InstanceTypeName, JobId, NodeId, RunId, VersionNumber, WorkspaceStub,
 };
+pub use crate::instance::RunEnd;
 use crate::rights::UserRole;
 use crate::time::Timestamp;
 
@@ -177,35 +178,17 @@ impl RunningCommand {
 
     /// The command line that prints its output until it ends.
     pub fn follow_command(&self) -> String {
-        self.command_line("follow")
+        match &self.origin {
+            CommandOrigin::OneOff { job } | CommandOrigin::Release { job } => format!("pm job follow {job}"),
+            CommandOrigin::Cron { run, .. } => format!("pm cron follow {run}"),
+        }
     }
 
     /// The command line that ends it.
     pub fn abort_command(&self) -> String {
-        self.command_line("abort")
-    }
-
-    fn command_line(&self, verb: &str) -> String {
         match &self.origin {
-            CommandOrigin::OneOff { job } | CommandOrigin::Release { job } => format!("pm job {verb} {job}"),
-            CommandOrigin::Cron { run, .. } => format!("pm cron {verb} {run}"),
+            CommandOrigin::OneOff { job } | CommandOrigin::Release { job } => format!("pm job abort {job}"),
+            CommandOrigin::Cron { run, .. } => format!("pm cron abort {run}"),
         }
-    }
-}
-
-/// How a one-off command ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RunEnd {
-    /// The exit code, or 128 plus the number of the signal that ended it. None if it did not start.
-    pub code: Option<u8>,
-    /// Why it did not start, or was ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub message: Option<String>,
-}
-
-impl RunEnd {
-    /// An end without an exit code, with the reason.
-    pub fn failed(message: impl Into<String>) -> Self {
-        Self { code: None, message: Some(message.into()) }
     }
 }

@@ -28,6 +28,7 @@ mod redirect;
 mod reports;
 mod request;
 mod stopwatch;
+mod verdict;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

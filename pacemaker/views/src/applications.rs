@@ -1,9 +1,10 @@
 //! Applications as users see them, and the applications that expire.
 //!
-//! `view` shows them in the API, `background` finds what runs besides their current instances, `disk_usage` and
-//! `series` attribute figures to them, and `holes` finds insecure recipes.
+//! `view` shows them in the API, `background` and `commands` find what runs besides their current instances,
+//! `disk_usage` and `series` attribute figures to them, and `holes` finds insecure recipes.
 
 pub mod background;
+pub mod commands;
 pub mod disk_usage;
 pub mod holes;
 pub mod series;

@@ -17,7 +17,6 @@
 pub mod applications;
 pub mod certificates;
 pub mod cluster;
-pub mod commands;
 pub mod crons;
 pub mod data;
 pub mod definition;

@@ -25,6 +25,7 @@ use super::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
 use super::redirect::{self, NextRequest, PreviousRequest};
 use super::request::{self, RequestContext};
 use super::stopwatch::Stopwatch;
+use super::verdict::Verdict;
 use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::nodes::one_off::OneOffs;
@@ -124,9 +125,6 @@ pub(super) struct AttemptProgress {
     status: Option<u16>,
     pub(super) log: LogWriter,
 }
-
-/// The result of an attempt, and one sentence about it for people.
-pub(super) type Verdict = (CronResult, String);
 
 impl CronCaller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.

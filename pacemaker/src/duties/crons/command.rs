@@ -20,7 +20,8 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, CronCaller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict};
+use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, CronCaller, LAST_CONNECT_TIMEOUT, NOT_SENT};
+use super::verdict::Verdict;
 use crate::crash_point::CrashPoint;
 use crate::nodes::one_off::{CommandOutput, OneOffError, PreparedInstance, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};

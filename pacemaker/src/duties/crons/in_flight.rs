@@ -16,8 +16,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::assigned::{AssignOutcome, CommandAssigner};
-use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop, Verdict};
+use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop};
 use super::reports::{PendingReport, Reporter};
+use super::verdict::Verdict;
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
 /// The limit on concurrent attempts. Each attempt takes from hundreds of bytes to tens of kilobytes.

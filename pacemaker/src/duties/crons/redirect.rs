@@ -9,7 +9,7 @@ use pacemaker_core::records::crons::decision::CronResult;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, LOCATION};
 
-use super::attempt::Verdict;
+use super::verdict::Verdict;
 
 /// The longest target of a redirect, in bytes.
 const LOCATION_MAX_BYTES: usize = 8 * 1024;

@@ -15,7 +15,7 @@ use pacemaker_core::command::{Command, DrainForShutdown, DrainNode, ReadmitNode,
 use pacemaker_core::data::only_copies::{check_only_copies, only_copies};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::nodes::drain;
-use pacemaker_views::commands;
+use pacemaker_views::applications::commands;
 use pacemaker_views::data::moves::draining;
 use pacemaker_views::nodes::shutdown;
 

@@ -19,8 +19,7 @@ use pacemaker_core::records::backups::orders::BackupOrder;
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::toolchains::servers;
 
-use crate::applications::background;
-use crate::commands;
+use crate::applications::{background, commands};
 use crate::crons::views::{failing_crons_of, recent_commands};
 use crate::data::backups::test_restores;
 use crate::data::copies;

@@ -1,38 +1,13 @@
-//! The commands of crons: what their nodes are told, and what the reports of these nodes mean.
+//! The commands of crons: their variables, and what the reports of their nodes mean.
 
 use common::api::runs::RunEnd;
-use common::assignment::{AssignedCommand, AssignedInstance, CommandEnd, HeartReport};
+use common::assignment::{AssignedInstance, CommandEnd, HeartReport};
 use common::id::{NodeId, RunId};
-use common::time::{Span, Timestamp};
+use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::crons::assigned::{commands_on, timeout_message};
-use pacemaker_core::records::applications::TypeRef;
 use pacemaker_core::records::crons::CronRun;
 use pacemaker_core::records::crons::decision::{CronReport, CronResult};
-
-use crate::instances::one_off::one_off_on;
-
-/// The longest grace period of a command. Its run has ended as soon as it is told to stop, so that neither the next run
-/// nor a drain waits for it. With the grace period of a worker, it could continue unseen for an hour.
-const GRACE_MAX: Span = Span::seconds(30);
-
-/// The commands in the assignment of a node.
-pub(crate) fn assigned_commands(state: &State, node: NodeId) -> Vec<AssignedCommand> {
-    commands_on(state, node).filter_map(|run| assigned_command(state, run)).collect()
-}
-
-fn assigned_command(state: &State, run: &CronRun) -> Option<AssignedCommand> {
-    let command = run.running_command()?;
-    let application = state.applications().get(&run.application)?;
-    let version = application.versions.get(&run.version)?;
-    let spec = version.instance_type(&run.cron.instance_type)?;
-
-    let type_ref = TypeRef { application, version, spec };
-    let mut instance = one_off_on(state, type_ref, command.instance, command.node)?;
-    add_variables(&mut instance, run.id, run.scheduled, run.attempts);
-    instance.stop.grace = instance.stop.grace.min(GRACE_MAX);
-    Some(AssignedCommand { instance, arguments: command.arguments.clone(), timeout: run.timeout })
-}
 
 /// Passes on in variables what a request has in its headers.
 pub fn add_variables(instance: &mut AssignedInstance, run: RunId, scheduled: Timestamp, attempt: u32) {

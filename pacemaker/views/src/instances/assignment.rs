@@ -1,5 +1,7 @@
 //! What a node should run, derived from the state.
 
+pub(super) mod commands;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
@@ -28,8 +30,8 @@ use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_core::services::service_credentials;
 use pacemaker_core::toolchains::servers;
 
+use self::commands::assigned_commands;
 use crate::crons::calls;
-use crate::crons::commands::assigned_commands;
 use crate::log_drains::assigned_log_drains;
 use crate::network::{firewall, peers};
 use crate::{definition, isolation, kept_paths, services, toolchains, workspaces};

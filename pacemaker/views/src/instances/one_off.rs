@@ -18,8 +18,8 @@ use pacemaker_core::lookups::suitable_nodes::{check_isolation, suits};
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
 use pacemaker_core::{State, services};
 
+use crate::instances::assignment::commands::command_instance;
 use crate::instances::assignment::{self, PlacedInstance};
-use crate::network::peers;
 use crate::toolchains::servers;
 
 /// The purpose of a service's client, which decides where it runs.
@@ -222,34 +222,6 @@ fn one_off_of(
             .with(format!("no node can run `{}` of `{name}` now: `pm why {name}` explains why", spec.name)));
     };
     Ok((node.node.id, assigned))
-}
-
-/// The instance for a command whose node has already been chosen.
-pub(crate) fn one_off_on(
-    state: &State,
-    type_ref: TypeRef<'_>,
-    id: InstanceId,
-    node: NodeId,
-) -> Option<AssignedInstance> {
-    let confinement = confinement::confinement(state, type_ref.application, type_ref.version);
-    command_instance(state, type_ref, PlacedInstance { id, goal: InstanceGoal::Running, node, confinement })
-}
-
-/// An instance that gets no requests, and does not count as an instance of its type.
-fn command_instance(state: &State, type_ref: TypeRef<'_>, placed: PlacedInstance) -> Option<AssignedInstance> {
-    let TypeRef { application, version, spec } = type_ref;
-    let mut assigned = assignment::instance_of(state, application, version, spec, placed)?;
-
-    assigned.standalone = true;
-    assigned.exclusive = false;
-    assigned.network = peers::network_of_command(
-        state,
-        placed.node,
-        type_ref,
-        placed.confinement,
-        &mut services::service_credentials(version),
-    );
-    Some(assigned)
 }
 
 /// A copy of a running instance under another number, for a command next to it.

@@ -17,7 +17,7 @@ use crate::generators::{standalone_type, version_spec};
 use crate::world::{SETTINGS, World};
 
 fn warm_release(world: &World, application: ApplicationId) -> Option<WarmRelease> {
-    application_view(&world.state, application, RouterPorts::plain(80)).unwrap().warm
+    application_view(&world.state, application, RouterPorts::plain(80))?.warm
 }
 
 fn finishing(world: &World, application: ApplicationId) -> Vec<FinishingWorker> {

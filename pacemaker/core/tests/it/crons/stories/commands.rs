@@ -18,7 +18,7 @@ use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::records::crons::decision::CronGrant;
 use pacemaker_core::records::outcome::ApplyContext;
 use pacemaker_core::recovery;
-use pacemaker_views::commands::running_on;
+use pacemaker_views::applications::commands::running_on;
 use pacemaker_views::crons::commands::ended_commands;
 use pacemaker_views::crons::views::{cron_run, cron_run_view};
 use pacemaker_views::instances::assignment::assignment;
