@@ -354,7 +354,7 @@ pub struct AssignedCommand {
     pub timeout: Span,
 }
 
-/// How an [`AssignedCommand`] ended.
+/// The outcome of an [`AssignedCommand`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CommandEnd {

@@ -139,11 +139,11 @@ pub struct RunningCommand {
     pub node: NodeId,
     /// When it started.
     pub started: Timestamp,
-    /// What started it.
+    /// The command's origin.
     pub origin: CommandOrigin,
 }
 
-/// What started a command.
+/// The origin of a command: a user, a deployment or a cron.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum CommandOrigin {

@@ -61,7 +61,7 @@ pub(crate) struct Reporter {
     pub(crate) system: watch::Receiver<Option<common::assignment::SystemUpdates>>,
     /// The status of each log drain, which the task of the drains updates.
     pub(crate) log_drains: watch::Sender<DrainStatuses>,
-    /// How the commands of crons have ended, which their task updates.
+    /// The outcomes of cron commands. The task that runs the commands updates them.
     pub(crate) commands: watch::Sender<EndedCommands>,
 }
 

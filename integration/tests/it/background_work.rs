@@ -96,6 +96,7 @@ async fn changes_name_the_warm_release_and_the_finishing_workers() -> Result<()>
 #[tokio::test]
 async fn crashing_worker_shows_its_error_while_it_starts_again() -> Result<()> {
     let dev = DevProcess::start().await?;
+    // The worker must outlast its start check, so that the deployment succeeds before the crash.
     deploy(&dev, &shop("import time\ntime.sleep(5)\nraise KeyError('SMTP_HOST')\n")?).await?;
 
     let status = eventually("the worker is starting again", || async {

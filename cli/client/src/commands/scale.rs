@@ -54,7 +54,7 @@ impl std::str::FromStr for Quantity {
 
 /// How long to wait for the new number: longer than instances may take to start and to stop by default.
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
-/// How much longer to wait for routers and for finishing workers. Routers and idle workers need a moment, whereas a
+/// The extra wait for routers and finishing workers. It is short: routers and idle workers need only a moment, and a
 /// task may take an hour.
 const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 /// When to print a hint: later than most applications need to start.

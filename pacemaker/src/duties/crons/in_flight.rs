@@ -220,7 +220,7 @@ impl InFlight {
             return;
         }
 
-        tracing::warn!(count = self.runs.len(), "dropping the requests of crons that did not end in time");
+        tracing::warn!(count = self.runs.len(), "could not finish the requests of crons in time: dropping them");
         for running in self.runs.values_mut() {
             running.stop(Interruption::Shutdown);
         }

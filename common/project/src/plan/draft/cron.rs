@@ -23,7 +23,7 @@ pub(crate) struct Cron {
     pub(crate) imported: Option<ImportedCron>,
 }
 
-/// What a cron keeps from the platform whose file declares it.
+/// The defaults that an imported cron inherits from its original platform.
 #[derive(Clone, Debug)]
 pub(crate) struct ImportedCron {
     pub(crate) name: String,
@@ -49,7 +49,7 @@ impl ImportedCron {
 }
 
 impl CronPlatform {
-    /// How long the platform lets a run take.
+    /// The platform's time limit for a run.
     pub(crate) const fn timeout_hours(self) -> u32 {
         match self {
             Self::Render => 12,
