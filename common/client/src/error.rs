@@ -87,12 +87,15 @@ impl Error {
 
     /// True if a connection was not ready in time, or broke before the answer, as happens on a busy machine.
     pub(crate) fn is_interruption(&self) -> bool {
+        let is_late = matches!(self, Self::Unreachable { source, .. } if source.is_connect() && source.is_timeout());
+        is_late || self.is_cut_off()
+    }
+
+    /// True if the pacemaker closed the connection before its answer.
+    pub(crate) fn is_cut_off(&self) -> bool {
         let Self::Unreachable { source, .. } = self else {
             return false;
         };
-        if source.is_connect() && source.is_timeout() {
-            return true;
-        }
 
         std::iter::successors(source.source(), |&cause| cause.source()).any(|cause| {
             let is_closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);

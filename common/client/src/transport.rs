@@ -148,6 +148,7 @@ impl Transport {
     ) -> Result<Response, Error> {
         let deadline = Instant::now() + SETTLING_TIMEOUT;
         let mut backoff = ROUND_BACKOFF;
+        let mut is_first_round = true;
 
         loop {
             let result = self.try_each_endpoint(action, request_line, policy, build).await;
@@ -157,12 +158,15 @@ impl Transport {
                 Err(error) => self.route.has_several() || error.is_interruption(),
             };
 
+            // A pacemaker cuts off a handshake that has stalled for seconds, so no time may be left by then.
+            let gets_second_round = is_first_round && result.as_ref().is_err_and(Error::is_cut_off);
             let next_round = Instant::now() + backoff.next_wait();
-            let is_exhausted = policy == RetryPolicy::OneRound || next_round > deadline;
+            let is_exhausted = policy == RetryPolicy::OneRound || (next_round > deadline && !gets_second_round);
             if !is_settling || is_exhausted {
                 return result;
             }
 
+            is_first_round = false;
             tokio::time::sleep_until(next_round).await;
         }
     }

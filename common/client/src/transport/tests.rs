@@ -136,6 +136,32 @@ async fn request_is_repeated_if_a_handshake_is_cut_off() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the stall is what the test is about")]
+async fn request_is_repeated_once_if_its_handshake_stalls_before_it_is_cut_off() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let transport = transport_to(&[&url]);
+    let mut handshakes = 0;
+    let cut_off_all = async {
+        let mut stall = SETTLING_TIMEOUT;
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 4_096]).await.unwrap() > 0);
+            handshakes += 1;
+            tokio::time::sleep(std::mem::take(&mut stall)).await;
+        }
+    };
+
+    let result = tokio::select! {
+        result = transport.get::<u32>("ask", "/", &NoQuery {}) => result,
+        never = cut_off_all => never,
+    };
+
+    assert!(result.unwrap_err().is_cut_off());
+    assert_eq!(handshakes, 2);
+}
+
+#[tokio::test]
 async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
     let started = Instant::now();
     let transport = transport_to(&["http://127.0.0.1:1"]);
