@@ -28,22 +28,30 @@ use crate::world::{Behaviour, World};
 /// The limit on the number of operations in a run.
 const OPS: usize = 90;
 
-/// Runs operations. `check` gets the machine before and after each command, the command, and whether it was accepted.
-fn run(ops: &[Op], mut check: impl FnMut(&Machine, &Machine, &Command, bool)) -> Machine {
+/// Runs operations. After each command, `check` gets the machine, the command, and whether it was accepted.
+fn run(ops: &[Op], mut check: impl FnMut(&Machine, &Command, bool)) -> Machine {
     let mut machine = Machine::new();
     for op in ops {
         let Some(command) = machine.command(op) else {
             continue;
         };
-        let before = machine.clone();
         let is_accepted = machine.apply(&command).is_ok();
-        check(&before, &machine, &command, is_accepted);
+        check(&machine, &command, is_accepted);
     }
     machine
 }
 
+/// Like [`run`], but `check` first gets a copy of the state from before the command.
+fn run_comparing(ops: &[Op], mut check: impl FnMut(&State, &Machine, &Command, bool)) -> Machine {
+    let mut before = Machine::new().state;
+    run(ops, |after, command, is_accepted| {
+        check(&before, after, command, is_accepted);
+        before.clone_from(&after.state);
+    })
+}
+
 fn finish(ops: &[Op]) -> Machine {
-    run(ops, |_, _, _, _| {})
+    run(ops, |_, _, _| {})
 }
 
 fn round_trip(state: &State) -> State {
@@ -87,23 +95,23 @@ proptest! {
 
     #[test]
     fn rejected_command_changes_nothing(ops in ops(OPS)) {
-        run(&ops, |before, after, command, is_accepted| {
+        run_comparing(&ops, |before, after, command, is_accepted| {
             if !is_accepted {
-                assert_eq!(before.state, after.state, "{command:?}");
+                assert_eq!(*before, after.state, "{command:?}");
             }
         });
     }
 
     #[test]
     fn invariants_hold_after_every_command(ops in ops(OPS)) {
-        run(&ops, |_, after, command, _| {
+        run(&ops, |after, command, _| {
             assert_eq!(invariants::invariants(&after.state), Vec::<String>::new(), "after {command:?}");
         });
     }
 
     #[test]
     fn plan_is_deterministic(ops in ops(OPS)) {
-        run(&ops, |_, after, _, _| {
+        run(&ops, |after, _, _| {
             let again = plan(&round_trip(&after.state), &after.reports, after.now);
             assert_eq!(after.plan(), again);
         });
@@ -137,11 +145,11 @@ proptest! {
 
     #[test]
     fn applying_the_whole_plan_never_rejects(ops in ops(OPS)) {
-        run(&ops, |_, after, _, _| {
-            let mut machine = after.clone();
-            let actions = machine.plan();
-            let computed_at = machine.state.applied();
-            let outcome = machine.apply(&Command::Act(Act { computed_at, actions: actions.clone() }));
+        run(&ops, |after, _, _| {
+            let mut state = after.state.clone();
+            let actions = after.plan();
+            let computed_at = state.applied();
+            let outcome = state.apply(&Command::Act(Act { computed_at, actions: actions.clone() }), &after.context());
             let rejected = Vec::new();
             assert_eq!(outcome, Ok(Outcome::Acted { rejected }), "{actions:#?}");
         });
@@ -149,10 +157,10 @@ proptest! {
 
     #[test]
     fn every_slot_that_a_leader_fires_is_granted(ops in ops(OPS), minutes in 0..6_u8) {
-        run(&ops, |_, after, _, _| {
-            let mut machine = after.clone();
-            let command = machine.decide_crons(minutes);
-            let Ok(Outcome::CronsDecided { grants }) = machine.apply(&command) else {
+        run(&ops, |after, _, _| {
+            let mut state = after.state.clone();
+            let command = after.decide_crons(minutes);
+            let Ok(Outcome::CronsDecided { grants }) = state.apply(&command, &after.context()) else {
                 panic!("decisions are never refused as a whole");
             };
             let Command::DecideCrons(DecideCrons { decisions, .. }) = &command else {
@@ -214,13 +222,13 @@ proptest! {
 
     #[test]
     fn routes_name_only_running_instances(ops in ops(OPS)) {
-        run(&ops, |_, after, _, _| check_routes(&after.state));
+        run(&ops, |after, _, _| check_routes(&after.state));
     }
 
     #[test]
     fn exclusive_type_never_runs_in_two_versions(ops in ops(OPS)) {
-        run(&ops, |before, after, command, _| {
-            check_exclusive_starts(&before.state, &after.state, command);
+        run_comparing(&ops, |before, after, command, _| {
+            check_exclusive_starts(before, &after.state, command);
         });
     }
 
@@ -249,11 +257,10 @@ proptest! {
 
     #[test]
     fn protocol_version_never_decreases(ops in ops(OPS), older_protocol in 1..3_u32) {
-        run(&ops, |before, after, _, _| {
-            assert!(before.state.protocol() <= after.state.protocol());
+        let mut machine = run_comparing(&ops, |before, after, _, _| {
+            assert!(before.protocol() <= after.state.protocol());
         });
 
-        let mut machine = finish(&ops);
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(older_protocol) })).unwrap();
         prop_assert_eq!(machine.state.protocol(), ProtocolVersion::CURRENT);
@@ -261,7 +268,7 @@ proptest! {
 
     #[test]
     fn no_two_instances_share_a_port_on_a_node(ops in ops(OPS)) {
-        run(&ops, |_, after, _, _| {
+        run(&ops, |after, _, _| {
             let mut ports = BTreeSet::new();
             for instance in after.state.instances().values() {
                 if let Some(port) = instance.seen.port {
@@ -273,9 +280,9 @@ proptest! {
 
     #[test]
     fn generations_change_exactly_when_their_content_changes(ops in ops(OPS)) {
-        run(&ops, |before, after, command, _| {
+        run_comparing(&ops, |before, after, command, _| {
             let index = after.log.last().unwrap().1.index;
-            check_generations(&before.state, &after.state, index, command);
+            check_generations(before, &after.state, index, command);
         });
     }
 }
