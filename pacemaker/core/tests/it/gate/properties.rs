@@ -54,6 +54,18 @@ fn finish(ops: &[Op]) -> Machine {
     run(ops, |_, _, _| {})
 }
 
+/// Applies up to 200 plans, and stops at the first empty plan.
+fn settle(machine: &mut Machine) {
+    for _ in 0..200 {
+        let actions = machine.plan();
+        if actions.is_empty() {
+            return;
+        }
+        let computed_at = machine.state.applied();
+        machine.apply(&Command::Act(Act { computed_at, actions })).unwrap();
+    }
+}
+
 fn round_trip(state: &State) -> State {
     let bytes = rmp_serde::to_vec_named(state).unwrap();
     rmp_serde::from_slice(&bytes).unwrap()
@@ -184,14 +196,7 @@ proptest! {
     fn planning_terminates(ops in ops(OPS)) {
         let mut machine = finish(&ops);
 
-        for _ in 0..200 {
-            let actions = machine.plan();
-            if actions.is_empty() {
-                break;
-            }
-            let computed_at = machine.state.applied();
-            machine.apply(&Command::Act(Act { computed_at, actions })).unwrap();
-        }
+        settle(&mut machine);
 
         prop_assert_eq!(machine.plan(), vec![]);
     }
@@ -199,11 +204,7 @@ proptest! {
     #[test]
     fn nothing_is_planned_before_the_next_deadline(ops in ops(OPS)) {
         let mut machine = finish(&ops);
-        for _ in 0..200 {
-            let actions = machine.plan();
-            let computed_at = machine.state.applied();
-            machine.apply(&Command::Act(Act { computed_at, actions })).unwrap();
-        }
+        settle(&mut machine);
 
         let deadline = next_deadline(&machine.state, &machine.reports, machine.now);
         let just_before = match deadline {
@@ -237,11 +238,7 @@ proptest! {
         let mut machine = finish(&ops);
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
 
-        for _ in 0..200 {
-            let actions = machine.plan();
-            let computed_at = machine.state.applied();
-            machine.apply(&Command::Act(Act { computed_at, actions })).unwrap();
-        }
+        settle(&mut machine);
 
         for instance in machine.state.instances().values() {
             let application = &machine.state.applications()[&instance.application];
