@@ -18,6 +18,7 @@ use pacemaker_views::instances::assignment;
 use pacemaker_views::plan::{Planner, next_deadline, plan};
 use pacemaker_views::routes::table;
 use proptest::prelude::*;
+use proptest::test_runner::RngAlgorithm;
 use testing::rounds;
 
 use super::simulation::Simulation;
@@ -72,7 +73,11 @@ fn round_trip(state: &State) -> State {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(rounds(128, 256, 256)))]
+    // Without optimization, the default generator (ChaCha) takes a fifth of the time of these tests.
+    #![proptest_config(ProptestConfig {
+        rng_algorithm: RngAlgorithm::XorShift,
+        ..ProptestConfig::with_cases(rounds(128, 256, 256))
+    })]
 
     #[test]
     fn replaying_the_log_gives_the_same_state(ops in ops(OPS)) {
