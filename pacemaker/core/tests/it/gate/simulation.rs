@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use common::application::{CronSpec, InstanceTypeSpec, Overlap, VersionSpec};
-use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, VersionNumber};
+use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use common::protocol::ProtocolVersion;
 use common::routing_table::Backend;
@@ -107,6 +107,8 @@ pub(crate) struct Simulation {
     upgraded: Timestamp,
     /// How many backends a type's route had once it had as many as were asked for.
     full_counts: BTreeMap<(ApplicationId, InstanceTypeName), u32>,
+    /// The log index of the last state whose backends were counted.
+    counted: Option<Generation>,
 }
 
 /// Adds a cron for each overlap policy, with a slot in every minute.
@@ -153,7 +155,15 @@ impl Simulation {
             world.stale_plans = 10;
         }
 
-        Self { world, has_faults, repairs: Vec::new(), route_outage, upgraded, full_counts: BTreeMap::new() }
+        Self {
+            world,
+            has_faults,
+            repairs: Vec::new(),
+            route_outage,
+            upgraded,
+            full_counts: BTreeMap::new(),
+            counted: None,
+        }
     }
 
     pub(crate) fn run_fault_phase(&mut self) {
@@ -395,6 +405,13 @@ impl Simulation {
 
     /// Without faults, a type that had as many backends as were asked for never has fewer.
     fn check_served(&mut self) {
+        // Most steps apply no command, and the same state has the same backends.
+        let applied = Some(self.world.state.applied());
+        if self.counted == applied {
+            return;
+        }
+        self.counted = applied;
+
         let table = table::routes(&self.world.state);
         for application in self.world.state.applications().values() {
             let Some(current) = application.current else {
