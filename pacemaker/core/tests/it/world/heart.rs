@@ -307,15 +307,15 @@ impl World {
     }
 
     fn run_processes(&mut self, heart: &mut Heart) {
-        let ids: Vec<InstanceId> = heart.processes.keys().copied().collect();
-        for id in ids {
-            let mut process = heart.processes.remove(&id).unwrap();
-            if self.run_process(heart, id, &mut process) {
-                heart.processes.insert(id, process);
-            } else if let Some(port) = process.port {
+        let mut processes = std::mem::take(&mut heart.processes);
+        processes.retain(|id, process| {
+            let is_kept = self.run_process(heart, *id, process);
+            if !is_kept && let Some(port) = process.port {
                 heart.ports.push_back(port);
             }
-        }
+            is_kept
+        });
+        heart.processes = processes;
     }
 
     /// Takes one step of an instance. Returns false once the instance has been removed.

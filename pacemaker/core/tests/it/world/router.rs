@@ -1,6 +1,7 @@
 //! A modelled router: the table that it holds, and its clients' requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use common::assignment::{Report, RouterReport};
 use common::id::{InstanceId, NodeId};
@@ -11,7 +12,7 @@ use common::routing_table::{Backend, RoutingTable};
 use common::time::{Span, Timestamp};
 use pacemaker_views::routes::table;
 
-use super::{SETTINGS, World};
+use super::{Heart, SETTINGS, World};
 
 /// One request on its way.
 #[derive(Clone, Debug)]
@@ -201,7 +202,10 @@ impl World {
     /// An address that a router holds never belongs to another instance's living process.
     fn check_address(&self, backend: &Backend) {
         let address = backend.address;
-        let owner = self.hearts.values().find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
+        let has_address = |heart: &&Heart| {
+            u8::try_from(heart.node.0).is_ok_and(|number| address.ip() == IpAddr::from([10, 0, 0, number]))
+        };
+        let owner = self.hearts.values().find(has_address);
         let other_process = owner.into_iter().flat_map(|heart| &heart.processes).find(|(id, process)| {
             **id != backend.instance
                 && process.port == Some(address.port())
