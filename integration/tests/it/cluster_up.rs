@@ -93,7 +93,7 @@ async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_t
 /// After the first server has died, commands neither wait for it nor print its address.
 async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     servers.network.cut_power(&[1])?;
-    servers.run("until pm node list | grep down; do :; done").await?;
+    servers.run("until pm node list | grep down; do sleep 0.2; done").await?;
     let login = servers
         .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'")
         .await?;
@@ -155,7 +155,7 @@ async fn upgrade_from(release: Released) -> Result<()> {
         done
         ssh one 'pm cluster init --hostname example.test && systemctl start paasmaker'
         mkdir -p .config/paasmaker; ssh one cat .config/paasmaker/login.json >.config/paasmaker/login.json
-        until $old --url https://{api} node list; do :; done
+        until $old --url https://{api} node list; do sleep 0.2; done
         for server in two three; do
             token=$($old cluster token --roles pacemaker,heart,router | grep -o '[^ ]*$')
             echo "join: $token" | ssh $server 'cat >>/etc/paasmaker/paasmaker.yml; systemctl start paasmaker'

@@ -58,7 +58,7 @@ data_stays_and_comes_back() {
     pm cluster uninstall one --yes | grep '/var/lib/paasmaker, with all data'
     traces one | grep -v '^/var/lib/paasmaker/\|^/etc/paasmaker' | diff one.before -
     pm up --minimal one
-    until pm run notes -- cat /data/files/note | grep remember; do :; done
+    until pm run notes -- cat /data/files/note | grep remember; do sleep 0.2; done
 }
 
 older_server_keeps_what_is_unknown() {
