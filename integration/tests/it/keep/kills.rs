@@ -23,7 +23,7 @@ const ROUND: &str = r#"
 rm -rf round; cp -a files round; store=$PWD/round/store
 step() (
     cd "round/$1"; set -- "$pm" kept-paths "$2" "$store" "${@:3}"
-    strace -o /dev/null -e "inject=$call:signal=KILL:when=$number" "$@" || { echo killed >&2; "$@"; }
+    strace -o /dev/null -e "trace=$call" -e "inject=$call:signal=KILL:when=$number" "$@" || { echo killed >&2; "$@"; }
 )
 step older first var/; step newer collect var/; step package recover var/; step package store; step package link var/ notes.txt
 cd round/package; sqlite3 var/db 'SELECT * FROM t'; sqlite3 var/earlier 'SELECT * FROM t'; cat var/link notes.txt; ls -A "$store"
@@ -36,7 +36,8 @@ async fn bash(directory: &Path, script: &str) -> Result<integration::PmOutput> {
 #[tokio::test]
 async fn killed_merge_keeps_each_database_with_its_log() -> Result<()> {
     require(&[need::STRACE, need::SQLITE]);
-    let directory = tempfile::tempdir()?;
+    // Each round calls `syncfs` several times. On a disk, that would wait for all that other tests have written.
+    let directory = tempfile::tempdir_in("/dev/shm")?;
     let pm = pm_program()?;
     bash(directory.path(), FILES).await?;
 
