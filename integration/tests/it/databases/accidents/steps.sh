@@ -71,9 +71,10 @@ advice() {
     prints "pm service restore $engine db" pm cluster status
     command_of_why
 }
+# While a server without its data restarts, `pm why` has two causes, and advises a restore for each.
 command_of_why() {
     # shellcheck disable=SC2046 # runs the advised command
-    pm $(pm why "$engine" | grep -Po '`pm \Kservice restore [^`]*(?=` restores)') --yes
+    pm $(pm why "$engine" | grep -m 1 -Po '`pm \Kservice restore [^`]*(?=` restores)') --yes
 }
 start_empty() {
     eventually prints 'db --empty' pm why "$engine"
