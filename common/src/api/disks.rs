@@ -24,6 +24,10 @@ pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> =
 pub const SLOW_WRITE: Span = Span(1_500);
 /// Old packages are deleted when a disk is fuller than this percentage.
 pub const NEARLY_FULL_PERCENT: u64 = 80;
+/// With less free space, an instance is restarted. At 100 MB/s, this leaves seven seconds until a database fails over.
+const MARGIN_BYTES: u64 = 768 << 20;
+/// The margin of a small disk is its size divided by this number, so that the disk is crowded before it is critical.
+const MARGIN_SHARE: u64 = 6;
 
 /// The used and free bytes of a disk. Space that is reserved for root counts as neither, as in `df`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,6 +50,16 @@ impl DiskFill {
         let size = self.used.saturating_add(self.free);
         let allowed = (size / 100).saturating_mul(NEARLY_FULL_PERCENT);
         self.used.saturating_sub(allowed)
+    }
+
+    /// The free bytes that the disk's guard defends, if necessary by restarting an instance.
+    pub fn margin(self) -> u64 {
+        MARGIN_BYTES.min(self.used.saturating_add(self.free) / MARGIN_SHARE)
+    }
+
+    /// The bytes that can be written before the disk's guard deletes caches. A router's buffers use only these.
+    pub fn spare(self) -> u64 {
+        self.free.saturating_sub(2 * self.margin())
     }
 }
 

@@ -4,10 +4,6 @@ use std::time::Duration;
 
 use common::api::disks::DiskFill;
 
-/// With less free space, an instance is restarted. At 100 MB/s, this leaves seven seconds until a database fails over.
-const MARGIN_BYTES: u64 = 768 << 20;
-/// The margin of a small disk is its size divided by this number, so that the disk is crowded before it is critical.
-const MARGIN_SHARE: u64 = 6;
 /// The fastest growth that is noticed in time, in bytes per millisecond.
 const GROWTH_MAX: u64 = 1 << 20;
 /// The bounds of the time between two checks, in milliseconds.
@@ -30,9 +26,9 @@ impl DiskPressure {
     pub(super) fn of(fill: DiskFill) -> Self {
         if fill.excess() == 0 {
             Self::None
-        } else if fill.free >= 2 * margin(fill) {
+        } else if fill.spare() > 0 {
             Self::Crowded
-        } else if fill.free >= margin(fill) {
+        } else if fill.free >= fill.margin() {
             Self::High
         } else {
             Self::Critical
@@ -40,24 +36,20 @@ impl DiskPressure {
     }
 }
 
-fn margin(fill: DiskFill) -> u64 {
-    MARGIN_BYTES.min(fill.used.saturating_add(fill.free) / MARGIN_SHARE)
-}
-
 /// The time until the next check.
 pub(super) fn delay(fill: DiskFill) -> Duration {
-    let millis = fill.free.saturating_sub(margin(fill)) / GROWTH_MAX;
+    let millis = fill.free.saturating_sub(fill.margin()) / GROWTH_MAX;
     Duration::from_millis(millis.clamp(DELAY_MILLIS.0, DELAY_MILLIS.1))
 }
 
 /// True if so much was written between two checks that a search for a culprit could have another result.
 pub(super) fn has_grown(before: DiskFill, now: DiskFill) -> bool {
-    before.free.saturating_sub(now.free) > margin(now) / 128
+    before.free.saturating_sub(now.free) > now.margin() / 128
 }
 
 /// True if there is time to let a deletion finish, which may make a restart unnecessary.
 pub(super) fn can_wait(before: DiskFill, now: DiskFill) -> bool {
-    now.free > margin(now) / 4 * 3 || !has_grown(before, now)
+    now.free > now.margin() / 4 * 3 || !has_grown(before, now)
 }
 
 /// Chooses the `/tmp` to delete, and returns its index in `sizes`.
@@ -65,7 +57,7 @@ pub(super) fn can_wait(before: DiskFill, now: DiskFill) -> bool {
 /// Deleting it must free half the margin, or double the free space. Otherwise, data or other programs have filled the
 /// disk, and a restart would not help.
 pub(super) fn choose(sizes: &[u64], fill: DiskFill) -> Option<usize> {
-    let worthwhile = fill.free.clamp(margin(fill) / 8, margin(fill) / 2);
+    let worthwhile = fill.free.clamp(fill.margin() / 8, fill.margin() / 2);
     let (index, bytes) = sizes.iter().enumerate().max_by_key(|(_, bytes)| **bytes)?;
     (DiskPressure::of(fill) == DiskPressure::Critical && *bytes >= worthwhile).then_some(index)
 }
