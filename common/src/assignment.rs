@@ -669,6 +669,9 @@ pub struct RouterReport {
     /// The instances whose requests have recently failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<InstanceTrouble>,
+    /// The number of streamed uploads that have recently kept each instance waiting for their visitors.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub slow_uploads: BTreeMap<InstanceId, u64>,
 }
 
 /// A router's report about an instance whose requests have recently failed.

@@ -57,6 +57,9 @@ pub struct RulesSpec {
     /// The ports on which routers accept connections for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tcp: Vec<TcpService>,
+    /// True if routers receive a whole upload before they send it to an instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub buffers_uploads: bool,
     /// The type's protocol, limits and other forwarding options.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forwarding: Forwarding,

@@ -61,6 +61,7 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
             }],
             hold: false,
             lacks_data: false,
+            buffers_uploads: false,
             paths: [].into(),
             rules: Box::default(),
             weighted: None,

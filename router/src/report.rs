@@ -107,6 +107,7 @@ fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence:
 
     RouterReport {
         troubles,
+        slow_uploads: BTreeMap::new(),
         incarnation,
         sequence,
         routes: applied,

@@ -244,6 +244,11 @@ static INSTANCE: Table = Table(&[
     Key::optional("sticky", "True to keep each visitor with one instance, by a cookie.", Shape::Boolean),
     Key::optional("compress", "True if the router should compress responses.", Shape::Boolean),
     Key::optional(
+        "buffer_uploads",
+        "True if the router should receive a whole upload first, so that a slow visitor does not hold a worker.",
+        Shape::Boolean,
+    ),
+    Key::optional(
         "protocol",
         "The protocol that the instances speak; http1 by default.",
         Shape::Word(&["http1", "http2", "h2c", "grpc"]),

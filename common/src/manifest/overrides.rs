@@ -19,6 +19,9 @@ const OFF: &str = "off";
 /// The key that decides whether the previous release stays warm.
 pub const KEEP_WARM_KEY: &str = "keep_warm";
 
+/// The key that decides whether routers receive a whole upload first.
+pub const BUFFER_UPLOADS_KEY: &str = "buffer_uploads";
+
 /// The keys that belong to the application, whichever instance type they were set for. All of them are booleans.
 const APPLICATION_KEYS: [&str; 2] = ["compare_releases", KEEP_WARM_KEY];
 
@@ -28,7 +31,7 @@ const VALUE_MAX_BYTES: usize = 4096;
 /// The keys that can be overridden, for messages.
 pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, \
     keep_warm, exclusive, stop.signal, stop.grace, https.redirect, hsts, timeouts.answer, timeouts.idle, compress, \
-    and the manifest's keys below health, limits and scale, such as scale.max";
+    buffer_uploads, and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
 ///
@@ -50,7 +53,7 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         [name] if is_application_key(name) => Ok(key),
         [
             "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | "exclusive"
-            | "compress",
+            | "compress" | BUFFER_UPLOADS_KEY,
         ]
         | ["https", "redirect" | "hsts"]
         | ["timeouts", "answer" | "idle"]

@@ -198,6 +198,7 @@ features! {
         CrashingWorkers: "automatic rollbacks for a crashing worker",
         OptionalWarmth: "stopping the previous release at once",
         CronCommands: "following and aborting the command of a cron",
+        BufferedUploads: "`buffer_uploads`",
     ],
 }
 

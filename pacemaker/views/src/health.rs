@@ -5,6 +5,7 @@
 //! - `hung`: the instances that have stopped answering, and must be restarted.
 //! - `condition`: the state that all views show.
 //! - `databases`: the explanation for a database that is down.
+//! - `uploads`: the advice when slow uploads hold an instance.
 //!
 //! The leader's duties send the requests, through the hearts, and `pacemaker_core::health` records the results.
 
@@ -12,9 +13,10 @@ pub mod condition;
 pub(crate) mod databases;
 pub mod hung;
 pub mod pages;
+pub(crate) mod uploads;
 pub mod watch;
 
-use common::assignment::InstanceTrouble;
+use common::assignment::{InstanceTrouble, RouterReport};
 use common::id::InstanceTypeName;
 use common::node::Node;
 use common::routing_table::Backend;
@@ -68,10 +70,14 @@ fn source_in(state: &State, version: &Version, name: &InstanceTypeName) -> Optio
 }
 
 fn troubles(reports: &NodeReports) -> impl Iterator<Item = &InstanceTrouble> {
-    // The last report of a dead router stays, so only recent reports count.
+    recent_router_reports(reports).flat_map(|report| &report.troubles)
+}
+
+/// The last report of a dead router stays, so only recent reports count.
+fn recent_router_reports(reports: &NodeReports) -> impl Iterator<Item = &RouterReport> {
     reports
         .routers
         .values()
         .filter(|router| reports.now.since(router.at) < Span::seconds(5))
-        .flat_map(|router| &router.report.troubles)
+        .map(|router| &router.report)
 }

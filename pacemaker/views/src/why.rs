@@ -21,6 +21,7 @@ use crate::data::standbys::postgres::explain::describe_standbys;
 use crate::definition::rollbacks::explain_auto_rollback;
 use crate::health::condition;
 use crate::health::databases::describe_dead_databases;
+use crate::health::uploads::describe_slow_uploads;
 use crate::instances::explain::{instance_lines, instance_sentence};
 use crate::jobs::explain::{job_sentence, last_failure, waits_of_job};
 use crate::nodes::explain::{describe_drains, describe_nodes};
@@ -39,6 +40,7 @@ pub fn explain_application(state: &State, application: ApplicationId, reports: &
     let mut lines = vec![format!("state: {}", condition::condition(state, application))];
     lines.extend(missing_data);
     lines.extend(describe_dead_databases(state, application));
+    lines.extend(describe_slow_uploads(state, application, reports));
     lines.extend(applications::describe_expiry(state, application));
     lines.extend(rules::describe_routing(state, application));
     lines.extend(rules::describe_closed_ports(state, application, reports));

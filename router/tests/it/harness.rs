@@ -157,6 +157,7 @@ pub(crate) fn route(backends: &[(u64, SocketAddr)]) -> Route {
             .collect(),
         hold: false,
         lacks_data: false,
+        buffers_uploads: false,
         paths: [].into(),
         timeouts: TimeoutsSpec::default(),
         https: HttpsSpec::default(),

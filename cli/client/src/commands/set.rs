@@ -24,15 +24,15 @@ use crate::terminal::suggestion::application_argument;
   pm set shop --type worker command='python worker.py'
   pm set shop stop.signal=QUIT stop.grace=2m
   pm set shop https.redirect=true hsts=1y compress=true timeouts.answer=5m
-  pm set shop keep_warm=false
+  pm set shop keep_warm=false buffer_uploads=true
   pm set shop --unset port
 
 The values override the manifest's in later deployments too. `off` removes a key that the manifest has.")]
 pub(crate) struct SetArguments {
     /// The application.
     application: ApplicationName,
-    /// Values for command, port, image, sleep, exclusive, compress, health, and the keys below health, https, limits,
-    /// scale, stop and timeouts [default: list them].
+    /// Values for command, port, image, sleep, exclusive, compress, buffer_uploads, health, and the keys below health,
+    /// https, limits, scale, stop and timeouts [default: list them].
     #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.

@@ -16,7 +16,7 @@ use crate::rules::tcp::TcpService;
 const PUBLIC_KEYS: [&str; 4] = ["routes", "routes_from", "redirects", "tcp"];
 
 /// The keys that also apply to a type that is only reached through a path.
-const FORWARDING_KEYS: [&str; 4] = ["access", "sticky", "compress", "protocol"];
+const FORWARDING_KEYS: [&str; 5] = ["access", "sticky", "compress", "buffer_uploads", "protocol"];
 
 /// Checks the whole document.
 pub(super) fn check(root: &Node, faults: &mut Faults) {

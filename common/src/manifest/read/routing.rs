@@ -31,6 +31,7 @@ pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
         networks: networks.transpose()?.unwrap_or_default(),
         login: access.is_some_and(|access| access.get("login").is_some()),
         tcp,
+        buffers_uploads: boolean(instance, "buffer_uploads")?,
         forwarding: Forwarding {
             protocol: match instance.get("protocol").and_then(Node::text) {
                 None if is_tcp => BackendProtocol::Tcp,

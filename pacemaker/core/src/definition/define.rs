@@ -6,7 +6,7 @@ use common::api::VersionState;
 use common::api::applications::Observation;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::manifest::overrides::KEEP_WARM_KEY;
+use common::manifest::overrides::{BUFFER_UPLOADS_KEY, KEEP_WARM_KEY};
 use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
@@ -75,15 +75,17 @@ pub enum Operation {
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
         let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
-        // An older pacemaker cannot read the manifest with this override, whatever its value.
-        let overrides_warmth = self.wanted.overrides.values().any(|values| values.contains_key(KEEP_WARM_KEY));
+        // An older pacemaker cannot read the manifest with an unknown override, whatever its value.
+        let overrides = |key: &str| self.wanted.overrides.values().any(|values| values.contains_key(key));
         let stops_previous_release = self.wanted.code.as_ref().is_some_and(|code| code.spec.stops_previous_release);
+        let buffers_uploads = self.wanted.types().any(|spec| spec.rules.buffers_uploads);
 
         Feature::newest([
             Some(Feature::Definitions),
             Feature::newest(paths.map(|path| Some(path.feature()))),
             self.observation.is_some().then_some(Feature::FirstStarts),
-            (overrides_warmth || stops_previous_release).then_some(Feature::OptionalWarmth),
+            (overrides(KEEP_WARM_KEY) || stops_previous_release).then_some(Feature::OptionalWarmth),
+            (overrides(BUFFER_UPLOADS_KEY) || buffers_uploads).then_some(Feature::BufferedUploads),
         ])
     }
 

@@ -108,6 +108,7 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
         (runtime.image().is_some_and(|image| !image.container.is_usual()), Feature::ContainerOptions),
         (overlap.is_some(), Feature::Overlap),
         (!is_default(rules), Feature::Rules),
+        (rules.buffers_uploads, Feature::BufferedUploads),
         (*leased, Feature::Leases),
         (!timeouts.is_usual(), Feature::Timeouts),
         (!https.is_usual(), Feature::Https),

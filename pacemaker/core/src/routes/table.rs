@@ -138,6 +138,7 @@ fn route_of(state: &State, application: &Application, version: &Version, instanc
         lacks_data: backends.is_empty() && losses::is_missing_data(state, application),
         timeouts: instance_type.timeouts,
         https: instance_type.https,
+        buffers_uploads: instance_type.rules.buffers_uploads,
         backends,
     }
 }
@@ -226,6 +227,7 @@ fn merge(earlier: &mut Route, later: &Route) {
     earlier.instance_type = later.instance_type.clone();
     earlier.timeouts = later.timeouts;
     earlier.https = later.https;
+    earlier.buffers_uploads = later.buffers_uploads;
     earlier.backends.extend(later.backends.iter().cloned());
     earlier.backends.sort_by_key(|backend| (backend.instance, backend.version));
     earlier.hold = (earlier.hold || later.hold) && earlier.backends.is_empty();
@@ -294,6 +296,7 @@ mod tests {
                 .collect(),
             hold: false,
             lacks_data: false,
+            buffers_uploads: false,
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
             paths: [].into(),

@@ -48,6 +48,7 @@ fn to_api(api_proxy: SocketAddr) -> Route {
         weighted: None,
         hold: false,
         lacks_data: false,
+        buffers_uploads: false,
         timeouts: TimeoutsSpec { answer: Some(API_TIMEOUT), idle: None },
         https: HttpsSpec::default(),
     }
@@ -314,6 +315,7 @@ mod tests {
                 .collect(),
             hold: false,
             lacks_data: false,
+            buffers_uploads: false,
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
             paths: [].into(),

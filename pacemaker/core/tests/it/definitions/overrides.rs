@@ -37,6 +37,9 @@ fn an_override_has_the_effect_of_editing_the_manifest() {
         ("", "timeouts.idle", "2h", "timeouts: {idle: 2h}"),
         ("", "compress", "true", "compress: true"),
         ("compress: true", "compress", "off", ""),
+        ("", "buffer_uploads", "true", "buffer_uploads: true"),
+        ("buffer_uploads: true", "buffer-uploads", "false", ""),
+        ("buffer_uploads: true", "buffer_uploads", "off", ""),
         ("", "stop.signal", "QUIT", "stop: {signal: QUIT}"),
         ("stop: {signal: INT}", "stop_grace_period", "2m", "stop: {signal: INT, grace: 2m}"),
     ] {
@@ -84,15 +87,17 @@ fn key_of_the_application_is_removed_through_any_type() {
 }
 
 #[test]
-fn override_of_keep_warm_waits_until_every_pacemaker_knows_the_key() {
+fn override_of_a_new_key_waits_until_every_pacemaker_knows_the_key() {
     let world = world_with(&manifest("", "", ""));
 
-    for value in ["false", "true"] {
-        let mut wanted = definition(&world, DEFAULT);
-        compile::set_key(&mut wanted, &type_name("web"), "keep_warm", Some(value)).unwrap();
+    for (key, feature) in [("keep_warm", Feature::OptionalWarmth), ("buffer_uploads", Feature::BufferedUploads)] {
+        for value in ["false", "true"] {
+            let mut wanted = definition(&world, DEFAULT);
+            compile::set_key(&mut wanted, &type_name("web"), key, Some(value)).unwrap();
 
-        let define = compile::define(&world.state, &stub(DEFAULT), &hello(), wanted, Operation::Edit).unwrap();
+            let define = compile::define(&world.state, &stub(DEFAULT), &hello(), wanted, Operation::Edit).unwrap();
 
-        assert_eq!(Command::Define(define).needs(), Some(Feature::OptionalWarmth), "{value}");
+            assert_eq!(Command::Define(define).needs(), Some(feature), "{key}={value}");
+        }
     }
 }
