@@ -30,7 +30,7 @@ pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use random::{random_below, random_text};
 pub use removal::{remove_file_if_present, remove_if_present};
-pub use size::directory_size;
+pub use size::{SizeCounter, directory_size};
 pub use tasks::{
     BoxedTask, aligned_ticker, blocking, boxed, delay, next_aligned_tick, single_threaded_runtime, spawn,
     spawn_blocking, ticker,

@@ -84,6 +84,9 @@ pub struct DiskMeasurement {
     /// More such parts, of kinds that pacemakers before protocol version 6 cannot read.
     #[serde(default)]
     pub newer_parts: Vec<(DiskPart, u64)>,
+    /// More such parts, of kinds that pacemakers before protocol version 7 cannot read.
+    #[serde(default)]
+    pub newest_parts: Vec<(DiskPart, u64)>,
 }
 
 /// A part of a data directory, as its node knows it.
@@ -108,6 +111,8 @@ pub enum DiskPart {
     Files(InstanceId),
     /// The files that the instances of a version share.
     Tree(VersionId),
+    /// An unpacked part of an application's releases, such as a layer of an image.
+    ReleasePart(ApplicationId),
     /// A package or a backup.
     Package(Digest),
 }

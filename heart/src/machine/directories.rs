@@ -136,6 +136,16 @@ impl Directories {
         self.all_layers().join(application.to_string())
     }
 
+    /// The directories that share the budget for caches. Each has a directory for each application.
+    pub(crate) fn cache_stores(&self) -> [PathBuf; 2] {
+        [self.caches(), self.all_layers()]
+    }
+
+    /// The application's directories in the [stores](Self::cache_stores).
+    pub(crate) fn caches_of(&self, application: ApplicationId) -> [PathBuf; 2] {
+        self.cache_stores().map(|store| store.join(application.to_string()))
+    }
+
     /// The current peers of instances with their own network.
     pub(crate) fn peers(&self) -> PathBuf {
         self.root.join("peers")

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use common::api::disks::{DiskFill, DiskPart};
 use common::id::{ApplicationId, InstanceId, VersionId};
-use host::directory_size;
+use host::SizeCounter;
 use serde_json::Value;
 
 use super::directories::{Directories, WorkDirectory};
@@ -17,21 +17,20 @@ pub fn disk_fill(directory: &Path) -> DiskFill {
 }
 
 /// The parts of a heart's data directory that belong to applications, with their bytes. Blocks.
-pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
+///
+/// A file that several parts share counts for the first. Caches come last, because deleting them would not free it.
+pub fn disk_parts(data_dir: &Path, counter: &mut SizeCounter) -> Vec<(DiskPart, u64)> {
     let directories = Directories::new(data_dir.to_owned());
     let mut parts = Vec::new();
     let mut add = |parent: PathBuf, part: &dyn Fn(&str) -> Option<DiskPart>| {
         let paths = entries(&parent).filter_map(|(name, path)| Some((part(&name)?, path)));
-        parts.extend(paths.map(|(part, path)| (part, directory_size(&path))));
+        parts.extend(paths.map(|(part, path)| (part, counter.add(&path))));
     };
     let application = |name: &str| name.parse().ok().map(ApplicationId);
 
     add(directories.all_data(), &|name| application(name).map(DiskPart::Data));
-    for caches in [directories.caches(), directories.all_layers()] {
-        add(caches, &|name| application(name).map(DiskPart::Cache));
-    }
     add(directories.logs(), &|name| application(name).map(DiskPart::OldLogs));
-    add(directories.packages(), &|name| name.parse().ok().map(DiskPart::Package));
+    add(directories.packages(), &|name| package_part(&directories.packages(), name));
     add(directories.trees(), &|name| {
         let (version, _) = name.split_once('-')?;
         Some(DiskPart::Tree(VersionId(version.parse().ok()?)))
@@ -42,23 +41,35 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
         let application = ApplicationId(record["application"].as_u64()?);
         Some(DiskPart::Retained(application))
     });
+    for caches in directories.cache_stores() {
+        add(caches, &|name| application(name).map(DiskPart::Cache));
+    }
 
     for (name, path) in entries(&directories.instances()) {
         if let Ok(id) = name.parse().map(InstanceId) {
             let directory = WorkDirectory::at(path);
-            let size = |path: PathBuf| directory_size(&path);
-            let temporary = directory.temporary_size();
-            let written = size(directory.layer()) + size(directory.temporary());
+            let temporary = directory.all_temporary().iter().map(|path| counter.add(path)).sum();
             parts.extend([
-                (DiskPart::Log(id), size(directory.log())),
+                (DiskPart::Log(id), counter.add(&directory.log())),
                 (DiskPart::Temporary(id), temporary),
-                (DiskPart::Written(id), written.saturating_sub(temporary)),
-                (DiskPart::Files(id), size(directory.code())),
+                (DiskPart::Written(id), counter.add(&directory.layer())),
+                (DiskPart::Files(id), counter.add(&directory.code())),
             ]);
         }
     }
 
     parts
+}
+
+/// Classifies a directory of unpacked files. Pacemakers know the digests of packages, but not the names of parts.
+fn package_part(packages: &Path, name: &str) -> Option<DiskPart> {
+    let directory = packages.join(name);
+    if !directory.join("part").exists() {
+        return name.parse().ok().map(DiskPart::Package);
+    }
+
+    let application = records::read(&directory.join("application")).ok()?;
+    Some(DiskPart::ReleasePart(ApplicationId(application)))
 }
 
 /// The names and paths in a directory. One that does not exist yet has none.

@@ -206,7 +206,7 @@ async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart(
     let cached = write_megabytes(node, "cache/7/npm/module", 5);
     let pushed = write_megabytes(node, "cache/7/push/object", 1);
 
-    let parts = heart::disk_parts(&node.data());
+    let parts = heart::disk_parts(&node.data(), &mut host::SizeCounter::default());
     let temporary = DiskPart::Temporary(InstanceId(2));
     assert!(parts.iter().any(|(part, bytes)| *part == temporary && *bytes >= 8_000_000));
 

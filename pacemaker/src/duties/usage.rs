@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::api::ANSWER_SECONDS;
 use common::api::disks::{DiskMeasurement, MEASURE_NODE, NodeDisk};
 use common::api::statistics::{POINTS_MAX, SeriesGrouping};
 use common::api::usage::Consumption;
@@ -24,8 +25,9 @@ use super::runner::{AttemptOutcome, Duty};
 use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest};
 use crate::nodes::requests::NodeRequests;
 
-/// The timeout for the disks of all nodes together: less than the timeout of a request.
-const DISK_QUERY_TIMEOUT: Duration = Duration::from_secs(8);
+/// The timeout for the disks of all nodes together. Counting millions of files takes nearly all the time that a request
+/// has. A client that turns to another pacemaker meanwhile gets the result of the same count.
+const DISK_QUERY_TIMEOUT: Duration = Duration::from_secs(ANSWER_SECONDS - 10);
 
 /// Nodes that are asked at once.
 const CONCURRENCY: usize = 64;

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use common::api::disks::{CHECK, DiskCheck, DiskMeasurement, DiskPart, MEASURE_NODE, SLOW_WRITE};
-use host::spawn_blocking;
+use host::{SizeCounter, spawn_blocking};
 use tokio::sync::Mutex;
 
 /// The file that a check writes, in the data directory.
@@ -91,8 +91,10 @@ async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasureme
     })
 }
 
+/// Measures all parts and the total in one walk through the data directory.
 fn measure(data: &Path) -> DiskMeasurement {
-    let mut parts = heart::disk_parts(&data.join("heart"));
+    let mut counter = SizeCounter::default();
+    let mut parts = heart::disk_parts(&data.join("heart"), &mut counter);
 
     // A node without a pacemaker has no such directory.
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
@@ -105,12 +107,16 @@ fn measure(data: &Path) -> DiskMeasurement {
 
     parts.extend(entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
         let application = copies.file_name().to_str()?.parse().ok()?;
-        let bytes = host::directory_size(&copies.path());
+        let bytes = counter.add(&copies.path());
         Some((DiskPart::OldLogs(common::id::ApplicationId(application)), bytes))
     }));
 
+    counter.add(data);
+
+    let (newest_parts, parts): (Vec<_>, Vec<_>) =
+        parts.into_iter().partition(|(part, _)| matches!(part, DiskPart::ReleasePart(_)));
     let (newer_parts, parts) = parts
         .into_iter()
         .partition(|(part, _)| matches!(part, DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)));
-    DiskMeasurement { fill: heart::disk_fill(data), total: host::directory_size(data), parts, newer_parts }
+    DiskMeasurement { fill: heart::disk_fill(data), total: counter.total(), parts, newer_parts, newest_parts }
 }

@@ -64,7 +64,7 @@ fn owners(state: &State) -> Owners<'_> {
 
 fn by_application(state: &State, owners: &Owners<'_>, measured: &DiskMeasurement) -> Vec<ApplicationDisk> {
     let mut rows: BTreeMap<ApplicationId, ApplicationDisk> = BTreeMap::new();
-    for (part, bytes) in measured.parts.iter().chain(&measured.newer_parts) {
+    for (part, bytes) in measured.parts.iter().chain(&measured.newer_parts).chain(&measured.newest_parts) {
         let Some((owner, column)) = owner_of(state, owners, part) else { continue };
         let Some((id, empty_row)) = empty_row(state, owner) else { continue };
         let sum = column(rows.entry(id).or_insert(empty_row));
@@ -88,6 +88,7 @@ fn owner_of(state: &State, owners: &Owners<'_>, part: &DiskPart) -> Option<(Appl
         DiskPart::Retained(id) => (*id, |row| &mut row.unkept),
         DiskPart::Files(id) => (instance_owner(id)?, |row| &mut row.versions),
         DiskPart::Tree(id) => (*owners.versions.get(id)?, |row| &mut row.versions),
+        DiskPart::ReleasePart(id) => (*id, |row| &mut row.versions),
         DiskPart::Package(digest) => *owners.packages.get(digest)?,
     })
 }
