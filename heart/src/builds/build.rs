@@ -227,17 +227,10 @@ impl Shared {
         let (commands, arguments) = with_run(assigned, process.kind, image_command)?;
         let scripts = Scripts { scripts: &commands, arguments, ..scripts };
 
-        let outcome = self.run_with_job_log(assigned, directory, &scripts, cancelled).await;
-        if let Some(cache) = cache
-            && let Err(failure) = blocking(move || cache.prune()).await
-        {
-            tracing::warn!(
-                job = %assigned.job,
-                reason = %failure.message,
-                "could not check or clear the build cache: it may be too large"
-            );
+        if let Some(cache) = cache {
+            cache.mark_used();
         }
-        outcome
+        self.run_with_job_log(assigned, directory, &scripts, cancelled).await
     }
 
     /// The environment and the sandbox for a build's commands, which the caller adds, and the build's cache.

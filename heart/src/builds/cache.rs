@@ -1,27 +1,26 @@
 //! The cache that an application's builds on this node share: downloaded packages and compiled parts. Losing it only
 //! costs time.
 
+pub(crate) mod budget;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 use common::toolchain::tools::NODE_HEADERS;
 
-use crate::machine::disk_usage::disk_fill;
-use crate::machine::removal::{discard, move_aside};
-use crate::packages::layers;
+use crate::machine::disk_usage::entries;
+use crate::machine::removal::move_aside;
 use crate::sandbox::{Mount, chown_all};
 
 /// Where `prepare` commands see the cache.
-const SANDBOX_PATH: &str = "/cache";
+pub(super) const SANDBOX_PATH: &str = "/cache";
 /// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
 /// directory already exists and was made from the same files. `CACHE_HIT` then says whether the command was skipped.
 /// This script also puts the headers of Node.js into the cache.
 pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!("headers.sh"));
-/// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
-/// installs.
-const MAX_BYTES: u64 = 5_000_000_000;
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
 const TOOL_CACHES: [(&str, &str); 3] =
     [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];
@@ -70,22 +69,29 @@ impl Cache {
         }
     }
 
-    /// Clears the cache if it is too large, which takes a walk through all its files. While the disk has room, the
-    /// layers of Dockerfiles get as much extra space as pulled layers.
-    pub(super) fn prune(&self) -> io::Result<()> {
-        let has_images = ["buildkit", "buildah"].iter().any(|builder| self.0.join(builder).exists());
-        let extra_bytes = if has_images && disk_fill(&self.0).excess() == 0 { layers::max_bytes(&self.0) } else { 0 };
-        if host::directory_size(&self.0) > MAX_BYTES + extra_bytes { discard(&self.0) } else { Ok(()) }
+    /// Records that the cache is being used, so that the [`budget`] measures it again, and deletes it last.
+    pub(crate) fn mark_used(&self) {
+        if let Err(error) = fs::File::open(&self.0).and_then(|directory| directory.set_modified(SystemTime::now())) {
+            tracing::warn!(path = %self.0.display(), %error, "could not record the use of a build cache");
+        }
     }
 
     /// Removes what builds have cached. The objects of `git push` stay, because a push may be waiting for this build.
-    ///
-    /// Everything is moved away first, so that a build that starts meanwhile finds no half-deleted directory.
     pub(crate) fn clear(&self) -> io::Result<()> {
+        self.remove_except(&["push"])
+    }
+
+    /// Removes everything, so that the next `git push` sends all of its objects.
+    pub(crate) fn clear_with_pushes(&self) -> io::Result<()> {
+        self.remove_except(&[])
+    }
+
+    /// Everything is moved away first, so that a build that starts meanwhile finds no half-deleted directory.
+    fn remove_except(&self, kept_names: &[&str]) -> io::Result<()> {
         let mut trash = Vec::new();
-        for entry in fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()? {
-            if entry.file_name() != "push" {
-                trash.extend(move_aside(&entry.path())?);
+        for (name, path) in Vec::from_iter(entries(&self.0)) {
+            if !kept_names.contains(&name.as_str()) {
+                trash.extend(move_aside(&path)?);
             }
         }
         trash.iter().try_for_each(|path| host::remove_if_present(path))
@@ -126,7 +132,6 @@ mod tests {
         cache.create(None).unwrap();
         fs::write(cache.0.join("wheel"), "kept").unwrap();
         cache.create(None).unwrap();
-        cache.prune().unwrap();
         assert!(cache.0.join("wheel").exists());
 
         let mut environment = BTreeMap::from([("GOMODCACHE".to_owned(), "/app/mod".to_owned())]);

@@ -1,8 +1,11 @@
 //! Frees space shortly before the disk is full, so that one application's `/tmp` cannot stop its neighbors' writes.
 //!
-//! [`pressure`] decides. The guard deletes caches itself. It leaves each `/tmp` to the main loop, which knows when an
-//! instance has no process. Databases, and all other files of instances, are never touched.
+//! [`pressure`] decides. The guard deletes [`caches`] itself, and keeps them within their budget. It leaves each `/tmp`
+//! to the main loop, which knows when an instance has no process.
+//!
+//! Databases, and all other files of instances, are never touched.
 
+mod caches;
 mod pressure;
 
 use std::collections::BTreeMap;
@@ -10,7 +13,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use common::api::disks::DiskFill;
-use common::id::{ApplicationId, InstanceId};
+use common::id::InstanceId;
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use common::size::ByteSize;
 use rustix::process::Signal;
@@ -18,14 +21,13 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use self::pressure::DiskPressure;
-use super::execute::{Executor, needed_packages};
+use super::execute::Executor;
 use super::local::Event;
 use super::snapshot::Snapshot;
-use crate::builds::cache::Cache;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
-use crate::machine::disk_usage::{disk_fill, entries};
+use crate::machine::disk_usage::disk_fill;
 use crate::machine::processes::children;
 use crate::process::kind::SERVER_PREFIX;
 use crate::process::shim::{self, ProcessRecord, StoredSpecification};
@@ -58,6 +60,11 @@ struct TemporaryOwner {
 impl DiskGuard {
     /// Runs until the agent shuts down.
     pub(crate) async fn run(self) {
+        let watching_caches = self.executor.shutdown.run_until_cancelled(self.watch_caches());
+        tokio::join!(self.watch_until_shutdown(), watching_caches);
+    }
+
+    async fn watch_until_shutdown(&self) {
         let shutdown = &self.executor.shutdown;
         while let Some(Err(error)) = shutdown.run_until_cancelled(self.watch()).await {
             tracing::error!(%error, "could not check the free disk space");
@@ -204,32 +211,6 @@ impl DiskGuard {
         match sandbox.and_then(|sandbox| sandbox.group) {
             Some(group) if group.signal(Signal::KILL).is_ok() => Ok(()),
             _ => shim::kill_tree_of(&run, instance, &process),
-        }
-    }
-
-    /// Deletes unused packages and toolchains, pulled layers, and the caches that no build is using. Blocks.
-    fn delete_caches(&self) {
-        let newest_assignment = || self.assignments.borrow().clone();
-        let Some(assignment) = newest_assignment() else { return };
-        if let Err(error) = self.executor.packages.evict(&needed_packages(&assignment), &[]) {
-            tracing::warn!(%error, "could not remove unused packages");
-        }
-
-        for (name, path) in entries(&self.executor.directories.caches()) {
-            let Ok(application) = name.parse().map(ApplicationId) else {
-                continue;
-            };
-
-            // The cache without an application holds the downloads of toolchains.
-            let lock = (application.0 == 0).then(|| self.executor.fetched_toolchains.try_lock());
-            let is_building = newest_assignment().is_some_and(|assignment| {
-                assignment.builds.iter().any(|build| build.subject.application_id == application)
-            });
-            let is_used = is_building || matches!(lock, Some(Err(_)));
-
-            if !is_used && let Err(error) = Cache(path).clear() {
-                tracing::warn!(%application, %error, "could not delete a build cache");
-            }
         }
     }
 }

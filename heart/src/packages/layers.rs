@@ -3,23 +3,20 @@
 //! No sandbox shows the layers, and each is verified before it is used. Applications do not share layers, because
 //! knowing the digest of a private layer must not be enough to get it. All functions block.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use common::assignment::IMAGES_MAX_BYTES;
 use common::digest::Hasher;
 use host::{create_private_directory, remove_if_present};
 
-use crate::machine::disk_usage::disk_fill;
+use crate::machine::disk_usage::{disk_fill, entries};
 
-/// The size limit for the layers of all applications: enough for two releases of the maximum size.
-const MAX_BYTES: u64 = 2 * IMAGES_MAX_BYTES;
-
-/// The layers take at most one in this many bytes of the disk, because losing them only costs time.
-const DISK_SHARE: u64 = 5;
+/// The file that names the layers of an application's last build, one on each line.
+const LAST_BUILD_FILE: &str = "last-build";
 
 /// The size of the buffer for hashing a layer.
 const READ_BYTES: usize = 128 << 10;
@@ -51,6 +48,23 @@ impl LayerCache {
             tracing::debug!(%error, "could not add a layer to the cache");
         }
     }
+
+    /// Removes the layers that neither this build nor the previous one has used.
+    pub(crate) fn keep_recent(&self, used_names: &BTreeSet<String>) -> io::Result<()> {
+        if !self.0.exists() {
+            return Ok(());
+        }
+
+        let record = self.0.join(LAST_BUILD_FILE);
+        let previous = fs::read_to_string(&record).unwrap_or_default();
+        for (name, path) in entries(&self.0) {
+            let is_recent = used_names.contains(&name) || previous.lines().any(|line| line == name);
+            if !is_recent {
+                remove_if_present(&path)?;
+            }
+        }
+        fs::write(record, Vec::from_iter(used_names.iter().map(String::as_str)).join("\n"))
+    }
 }
 
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
@@ -73,27 +87,21 @@ fn use_and_hash(path: &Path) -> io::Result<Hasher> {
     Ok(hasher)
 }
 
-/// The most bytes of layers on the disk of this directory.
-pub(crate) fn max_bytes(directory: &Path) -> u64 {
-    let fill = disk_fill(directory);
-    MAX_BYTES.min((fill.used + fill.free) / DISK_SHARE)
-}
-
-/// Removes the least recently used layers of all applications, until `wanted` bytes are freed, the rest is within its
-/// limit, and the disk is not nearly full.
+/// Removes the least recently used layers of all applications, until `wanted` bytes are freed and the disk is not
+/// nearly full.
 pub(crate) fn prune(all_layers: &Path, wanted: u64) {
     let wanted = wanted.max(disk_fill(all_layers).excess());
-    remove_oldest(all_layers, wanted, max_bytes(all_layers));
+    if wanted > 0 {
+        remove_oldest(all_layers, wanted);
+    }
 }
 
-fn remove_oldest(all_layers: &Path, wanted: u64, limit: u64) {
-    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
-    let files = entries(all_layers.to_owned()).flat_map(|application| entries(application.path()));
-    let mut layers: Vec<_> = files.filter_map(|file| Some((file.metadata().ok()?, file.path()))).collect();
+fn remove_oldest(all_layers: &Path, wanted: u64) {
+    let files = entries(all_layers).flat_map(|(_, application)| entries(&application));
+    let mut layers: Vec<_> = files.filter_map(|(_, path)| Some((fs::metadata(&path).ok()?, path))).collect();
     layers.sort_by_key(|(metadata, _)| metadata.mtime());
 
-    let total: u64 = layers.iter().map(|(metadata, _)| metadata.len()).sum();
-    let mut remaining = total.saturating_sub(limit).max(wanted);
+    let mut remaining = wanted;
     for (metadata, path) in layers {
         if remaining > 0 && fs::remove_file(path).is_ok() {
             remaining = remaining.saturating_sub(metadata.len());
@@ -132,6 +140,23 @@ mod tests {
     }
 
     #[test]
+    fn layers_stay_only_while_one_of_the_last_two_builds_used_them() {
+        let root = tempfile::tempdir().unwrap();
+        let cache = LayerCache(root.path().join("layers/1"));
+        let base = pulled(&cache, root.path(), "base");
+
+        let tops = ["first", "second", "third"].map(|text| {
+            let top = pulled(&cache, root.path(), text);
+            let names = [&base, &top].map(|path| path.file_name().unwrap().to_string_lossy().into_owned());
+            cache.keep_recent(&names.into()).unwrap();
+            top
+        });
+
+        assert!(cache.restore(&base).unwrap());
+        assert_eq!(tops.map(|path| cache.restore(&path).unwrap()), [false, true, true]);
+    }
+
+    #[test]
     fn the_least_recently_used_layer_is_removed_first() {
         let root = tempfile::tempdir().unwrap();
         let cache = LayerCache(root.path().join("layers/1"));
@@ -143,7 +168,7 @@ mod tests {
         cache.restore(&used).unwrap();
         fs::remove_file(&used).unwrap();
 
-        remove_oldest(&root.path().join("layers"), 0, 4);
+        remove_oldest(&root.path().join("layers"), 4);
 
         assert!(cache.restore(&used).unwrap());
         assert!(!cache.restore(&unused).unwrap());

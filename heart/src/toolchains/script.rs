@@ -108,7 +108,9 @@ impl OriginScript<'_> {
 
         let mut environment = self.environment(&ProcessPaths::of(Some(home), &files))?;
         let mut mounts = heart.toolchain_mounts(self.runtime);
-        mounts.push(heart.cache(NO_APPLICATION, user)?.mounts());
+        let cache = heart.cache(NO_APPLICATION, user)?;
+        cache.mark_used();
+        mounts.push(cache.mounts());
         if let Some(version) = version {
             let inside = directory(self.tool.name, version);
             mounts.push(Mount::write(self.prefix(), &inside));

@@ -17,7 +17,7 @@ use node::registry::{OciDescriptor, RegistryError, RemoteImage, blob_size};
 use super::{Shared, blocking};
 use crate::failure::{failure, failure_of};
 use crate::packages::image::{MANIFEST, blob_name};
-use crate::packages::layers::{self, LayerCache};
+use crate::packages::layers::LayerCache;
 
 /// The number of layers to download at once.
 const DOWNLOADS_MAX: usize = 3;
@@ -62,6 +62,8 @@ impl Shared {
             return Err(failure(FailureCode::PackageRefused, text));
         }
 
+        let names: BTreeSet<String> =
+            blobs.keys().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
         let cache = LayerCache(self.directories.layers(assigned.subject.application_id));
         let task_cache = cache.clone();
         let packages = Arc::clone(&self.packages);
@@ -79,15 +81,12 @@ impl Shared {
             .map(|(path, blob)| download(blob, path, cache.clone()))
             .buffer_unordered(DOWNLOADS_MAX)
             .try_collect::<()>();
-        let outcome = with_timeout(Span(assigned.timeout.0 + extra_time.0), downloading).await;
+        with_timeout(Span(assigned.timeout.0 + extra_time.0), downloading).await??;
 
-        let all_layers = self.directories.all_layers();
-        blocking(move || {
-            layers::prune(&all_layers, 0);
-            Ok(())
-        })
-        .await?;
-        outcome?
+        if let Err(error) = host::blocking(move || cache.keep_recent(&names)).await {
+            tracing::warn!(%error, "could not remove old layers from the cache");
+        }
+        Ok(())
     }
 }
 

@@ -90,9 +90,7 @@ impl Executor {
         retained::prune(directories, deleted, 0);
 
         for &application in deleted {
-            let paths =
-                [directories.cache(application), directories.layers(application), directories.data(application)];
-            for path in paths {
+            for path in directories.caches_of(application).into_iter().chain([directories.data(application)]) {
                 if let Err(error) = remove_if_present(&path) {
                     tracing::warn!(%application, %error, "could not remove the files of a deleted application");
                 }
