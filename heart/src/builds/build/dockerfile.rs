@@ -9,6 +9,7 @@
 mod buildah;
 mod buildkit;
 mod environment;
+mod export;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -29,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::buildkit::Engine;
 use super::{Shared, aborted, blocking};
-use crate::failure::failure;
+use crate::failure::{disk_failure, failure};
 use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
@@ -176,7 +177,12 @@ impl DockerfileBuild<'_> {
         sandbox.mounts.extend(recipe.programs);
         blocking(move || write(&recipe.files, &recipe_directory)).await?;
 
-        Box::pin(heart.run_with_job_log(assigned, directory, &scripts, self.cancelled)).await
+        let log_length = Box::pin(heart.run_with_job_log(assigned, directory, &scripts, self.cancelled)).await?;
+        let temporary = directory.temporary();
+        let cache = heart.directories.cache(assigned.subject.application_id);
+        let linking = host::blocking(move || export::link_cached_layers(&temporary, &cache));
+        linking.await.map_err(disk_failure("take the layers of an image from the build cache"))?;
+        Ok(log_length)
     }
 }
 

@@ -43,6 +43,7 @@ impl DockerfileBuild<'_> {
         let notices = recipe.notices.iter().cloned().chain(withheld_secrets(recipe, &secrets));
         variables.extend([
             ("PM_NOTICES".to_owned(), notices.map(|text| ["notice: ", &text, "\n"].concat()).collect()),
+            ("PM_BUILD".to_owned(), self.assigned.job.to_string()),
             ("PM_CLIENT".to_owned(), self.client_settings(&secrets)),
         ]);
         for (prefix, values) in [("PM_VALUE_", arguments), ("PM_SECRET_", secrets)] {
