@@ -18,6 +18,7 @@ mod pull;
 mod release;
 mod tools;
 mod virtual_environments;
+mod workspace;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -100,6 +101,7 @@ impl Shared {
 
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
+        self.keep_for_next_build(assigned, outcome.is_ok()).await;
         remove(&self.directories, assigned.job).await;
         outcome
     }
@@ -229,6 +231,9 @@ impl Shared {
 
         if let Some(cache) = cache {
             cache.mark_used();
+        }
+        if process.kind == ProcessKind::Build && !commands.is_empty() && !directory.has_image() {
+            return Box::pin(self.run_in_workspace(assigned, directory, scripts, cancelled)).await;
         }
         self.run_with_job_log(assigned, directory, &scripts, cancelled).await
     }

@@ -17,10 +17,10 @@ use crate::sandbox::{Mount, chown_all};
 
 /// Where `prepare` commands see the cache.
 pub(super) const SANDBOX_PATH: &str = "/cache";
-/// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
-/// directory already exists and was made from the same files. `CACHE_HIT` then says whether the command was skipped.
-/// This script also puts the headers of Node.js into the cache.
-pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!("headers.sh"));
+/// The beginning of `prepare` scripts. It defines the commands that use the cache, such as `cached`, and puts the
+/// headers of Node.js into the cache.
+pub(super) const COMMAND: &str =
+    concat!(include_str!("cached.sh"), include_str!("spares.sh"), include_str!("headers.sh"));
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
 const TOOL_CACHES: [(&str, &str); 3] =
     [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];

@@ -1,45 +1,159 @@
-# shellcheck disable=SC2034 # the commands that follow read CACHE_HIT
+# The commands `cached`, `restore_cache` and `save_cache` of prepare scripts. build/workspace.rs has the overview, and
+# spares.sh moves the directories.
+pm__workspace=${PM_BUILD_WORKSPACE:-}
+unset PM_BUILD_WORKSPACE
+# Identifies the results of all `cached` commands so far.
+pm__installed=
+
+# cached DIRECTORY FILE... [--daily] -- COMMAND...
 cached() {
-    local directory=$1 files=() key kept made
+    local directory=$1 files=() is_daily=false path entries entry checksums
     shift
-    while [ $# -gt 0 ] && [ "$1" != -- ]; do files+=("$1"); shift; done
+    while [ $# -gt 0 ] && [ "$1" != -- ]; do
+        if [ "$1" = --daily ]; then is_daily=true; else files+=("$1"); fi
+        shift
+    done
     if [ $# -lt 2 ]; then
         echo 'cached needs a directory, files, -- and a command' >&2
         return 2
     fi
     shift
-    # The programs of the runtime stand for its version, and so do the names of toolchains.
-    key=$({
-        printf '%s\0' "$directory" "$@"
-        ls /run/paasmaker/tools 2> /dev/null || true
-        cat -- "${files[@]}" /run/paasmaker/bin/* "$HOME"/.runtimes/*/.version 2> /dev/null || true
-    } | sha256sum)
-    kept="${XDG_CACHE_HOME%/}/kept/${directory//\//,}"
-    key="$kept/${key%% *}"
-    if [ -e "$key" ]; then
-        made=$(stat -c %w "$key")
-        made=${made%:*}
-        echo "$directory is as it was: ${files[*]:-its version} did not change (cached ${made#-}; pm deploy --clean renews it)"
-        rm -rf "$directory"
-        mkdir -p "$(dirname "$directory")"
-        cp -a --reflink=auto "$key" "$directory"
-        touch "$key"
+
+    path=$(pm__path "$directory")
+    entries=${XDG_CACHE_HOME%/}/kept/${path//\//,}
+    checksums=$(pm__checksums "${files[@]}")
+    entry=$entries/$(pm__key "$path" "$checksums" "$is_daily" "$@")
+
+    if pm__is_usable "$entry" "$is_daily"; then
+        pm__report_hit "$directory" "$entry" "$is_daily" "${files[@]}"
+        pm__restore "$directory" "$entry" "${files[@]}" || return
         CACHE_HIT=true
-        return
+    else
+        CACHE_HIT=false
+        "$@" || {
+            echo "this command failed: $*" >&2
+            return 1
+        }
+        # npm creates no directory for a project without dependencies.
+        if ! [ -e "$directory" ]; then
+            echo "notice: nothing is cached, because the command did not create $directory" >&2
+            return 0
+        fi
+        pm__store "$directory" "$entry" "$checksums" "${files[@]}" || return
     fi
-    CACHE_HIT=false
-    "$@" || {
-        echo "this command failed: $*" >&2
-        return 1
-    }
-    if ! [ -e "$directory" ]; then
-        echo "$directory is not there after: $*" >&2
-        return 1
+    pm__installed+=" $(< "$entry/id")"
+}
+
+# restore_cache DIRECTORY
+restore_cache() {
+    local directory=$1 spare
+    spare=$(pm__claim_spare "$directory") || return 0
+    mkdir -p -- "$(dirname -- "$directory")" || return
+
+    # Bundlers do not notice every change of the installed packages, such as a patch.
+    if pm__has_spare "$spare" "$pm__installed"; then
+        rm -rf -- "$directory" && pm__move_in "$spare" "$directory" || return
+        echo "$directory is from the previous build (pm deploy --clean empties it)"
+    else
+        pm__reset_spare "$spare" "$pm__installed"
     fi
-    mkdir -p "$kept"
-    # What was used last stays: that of another branch, or of a version that is gone back to.
-    ls -t "$kept" | tail -n +3 | while read -r old; do rm -rf "${kept:?}/$old"; done
-    rm -rf "$key.part"
-    cp -a --reflink=auto "$directory" "$key.part"
-    mv "$key.part" "$key"
+}
+
+# save_cache DIRECTORY
+save_cache() {
+    pm__move_out "$1" || rm -rf -- "$1"
+}
+
+# Prints the names, permissions to execute, and checksums of the files that exist.
+pm__checksums() {
+    local file
+    for file; do
+        [ -f "$file" ] || continue
+        if [ -x "$file" ]; then printf 'executable '; fi
+        sha256sum -- "$file" 2> /dev/null || true
+    done
+}
+
+# pm__key PATH CHECKSUMS IS_DAILY COMMAND...
+pm__key() {
+    {
+        printf '%s\0' "$@"
+        # The programs of the runtime stand for its version, and so do the names of toolchains.
+        ls /run/paasmaker/tools || true
+        cat /run/paasmaker/bin/* "$HOME"/.runtimes/*/.version /etc/os-release "$pm__workspace/debian-packages" || true
+        if [ "$3" = true ]; then
+            cat "$pm__workspace/system" || true
+            # Without a lock file, the settings of a package manager decide what it installs.
+            env | grep -iE '^(npm_config|yarn|bun_config|pip|uv|bundle|composer)_' | LC_ALL=C sort || true
+        fi
+    } 2> /dev/null | sha256sum | cut -d ' ' -f 1
+}
+
+# pm__is_usable ENTRY IS_DAILY
+pm__is_usable() {
+    local day_seconds=86400 age
+    [ -f "$1/id" ] || return 1
+    [ "$2" = true ] || return 0
+
+    age=$(($(date +%s) - $(stat -c %Y "$1/id")))
+    [ "$age" -ge 0 ] && [ "$age" -lt "$day_seconds" ]
+}
+
+# pm__report_hit DIRECTORY ENTRY IS_DAILY FILE...
+pm__report_hit() {
+    local directory=$1 made limit='' file existing=()
+    made=$(date -r "$2/id" '+%F %R')
+    if [ "$3" = true ]; then limit=' for one day, because no lock file pins its versions'; fi
+    for file in "${@:4}"; do
+        if [ -e "$file" ]; then existing+=("$file"); fi
+    done
+    echo "$directory is as it was: ${existing[*]:-its version} did not change" \
+        "(cached $made$limit; pm deploy --clean renews it)"
+}
+
+# pm__restore DIRECTORY ENTRY FILE...
+pm__restore() {
+    local directory=$1 entry=$2 spare file number=0
+    touch "$entry" && rm -rf -- "$directory" && mkdir -p -- "$(dirname -- "$directory")" || return
+
+    if spare=$(pm__claim_spare "$directory") && pm__has_spare "$spare" "$(< "$entry/id")" &&
+        pm__repair "$spare" "$entry/directory" 2> /dev/null; then
+        pm__move_in "$spare" "$directory" || return
+    else
+        cp -a --reflink=auto -- "$entry/directory" "$directory" || return
+        pm__adopt "$directory" "$(< "$entry/id")"
+    fi
+
+    for file in "${@:3}"; do
+        number=$((number + 1))
+        if [ -f "$entry/file-$number" ]; then cp -pf -- "$entry/file-$number" "$file" || return; fi
+    done
+}
+
+# pm__store DIRECTORY ENTRY EARLIER_CHECKSUMS FILE...
+pm__store() {
+    local directory=$1 entry=$2 checksums=$3 entries=${2%/*} partial=$2.part old file number=0
+    mkdir -p "$entries" || return
+    rm -rf "$partial" || return
+    if [ -e "$entry" ]; then pm__remove_entry "$entry" || return; fi
+    # The entry that was used last stays, for another branch or a change that is reverted.
+    ls -t "$entries" | tail -n +2 | while read -r old; do pm__remove_entry "$entries/$old"; done
+
+    mkdir "$partial" && cp -a --reflink=auto -- "$directory" "$partial/directory" || return
+    # An installation may write its lock file, which later commands read.
+    for file in "${@:4}"; do
+        number=$((number + 1))
+        if [[ $checksums != *"$(pm__checksums "$file")"* ]]; then cp -p -- "$file" "$partial/file-$number" || return; fi
+    done
+    # The time of this file is the entry's age.
+    cat /proc/sys/kernel/random/uuid > "$partial/id" || return
+    # Otherwise, a power cut could leave an entry with empty files.
+    sync -f "$partial" && mv -T "$partial" "$entry" || return
+
+    pm__adopt "$directory" "$(< "$entry/id")"
+}
+
+# The ID goes first, so that a build that is killed meanwhile leaves no entry that looks complete.
+pm__remove_entry() {
+    rm -rf "$1/id" && rm -rf "$1"
 }

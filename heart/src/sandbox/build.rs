@@ -171,6 +171,8 @@ impl Sandbox {
     pub(super) fn mount_package(&self, new_root: &Path) -> io::Result<()> {
         let home = under_root(new_root, &self.home);
         let mounted = match &self.files {
+            // An earlier script of a build may have replaced the directory, in the build's workspace.
+            Files::Own(directory) if directory.is_symlink() => Err(nix::errno::Errno::ENOTDIR),
             Files::Own(directory) => bind(directory, &home),
             Files::Layered { tree, layer } => {
                 let tree = tree.display();

@@ -1,5 +1,7 @@
 //! Builds: prepare commands turn a source into a package.
 
+mod reuse;
+
 use std::collections::BTreeMap;
 use std::fs;
 

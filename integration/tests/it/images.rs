@@ -309,9 +309,16 @@ instances:
       version: 1
       parameters: {launch_command: sh -c 'figlet -f term installed > index.html && exec python3 -m http.server 80'}
 ";
+    let project = dev.directory().join("fixed");
     deploy(&dev, "fixed", &[("manifest.yml", manifest)]).await?.success()?;
-
     assert_eq!(page(&dev, "fixed").await?, "installed\n");
+
+    let again = deploy(&dev, "fixed", &[("change", "")]).await?.success()?.stderr;
+    assert!(again.contains("the Debian packages are as they were") && !again.contains("Unpacking"), "{again}");
+    assert_eq!(page(&dev, "fixed").await?, "installed\n");
+
+    let clean = dev.pm(&["deploy", "--clean", &project.to_string_lossy()]).await?.success()?.stderr;
+    assert!(clean.contains("Unpacking figlet"), "{clean}");
     assert!(!Path::new("/usr/bin/figlet").exists());
     dev.mark_passed();
     Ok(())

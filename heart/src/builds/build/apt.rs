@@ -3,8 +3,11 @@
 //! `apt-get` runs as root of a user namespace, on a writable view of the node's system. It can read all of the node's
 //! `/etc`, so it gets nothing that the application controls but package names: no variables, no files, no cache.
 
+mod reuse;
+
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
+use std::time::Duration;
 use std::{fs, io};
 
 use common::application::ShellScript;
@@ -13,7 +16,9 @@ use common::instance::Failure;
 use host::{remove_if_present, set_owner};
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::reuse::{keep_layer, system_digest};
 use super::{Scripts, Shared, blocking};
+use crate::failure::disk_failure;
 use crate::instances::execute::own_network::OwnPorts;
 use crate::instances::network::{NAME_SERVERS, mount_text, read_node_file};
 use crate::machine::directories::WorkDirectory;
@@ -36,7 +41,7 @@ const EXCLUDED_PATHS: [&str; 8] = [
 ];
 
 impl Shared {
-    /// Installs the packages of a build, if it has any.
+    /// Adds the packages of a build, if it has any: those of the previous build, or else new ones.
     pub(super) async fn install_packages(
         &self,
         assigned: &AssignedBuild,
@@ -47,6 +52,32 @@ impl Shared {
             return Ok(());
         }
 
+        let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        let cache = self.directories.cache(assigned.subject.application_id);
+        let packages = assigned.apt.clone();
+        let build_directory = directory.clone();
+        let taking = host::blocking(move || {
+            let key = reuse::layer_key(&packages, user)?;
+            let age = reuse::take_layer(&build_directory, &cache, &key)?;
+            Ok((key, age))
+        });
+        let (key, age) = taking.await.map_err(disk_failure("reuse the Debian packages"))?;
+        if let Some(age) = age {
+            self.write_to_log(assigned.job, 0, reuse_notice(age)).await;
+            return Ok(());
+        }
+
+        self.run_apt(assigned, directory, cancelled).await?;
+        let directory = directory.clone();
+        blocking(move || reuse::record_layer(&directory, &key)).await
+    }
+
+    async fn run_apt(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
         let process = AssignedProcess::of_build(assigned, directory);
         let (mut scripts, _) = self.scripts_of(assigned, &process)?;
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
@@ -83,6 +114,12 @@ impl Shared {
         let layer = directory.code().join(APT_LAYER);
         blocking(move || keep_changes(&work.join("upper"), &layer, user)).await
     }
+}
+
+fn reuse_notice(age: Duration) -> String {
+    let minutes = age.as_secs() / 60;
+    let age = if minutes < 120 { format!("{minutes} min") } else { format!("{} hours", minutes / 60) };
+    format!("the Debian packages are as they were (cached {age} ago for one day; pm deploy --clean renews them)")
 }
 
 /// Creates the root directory around the mounts of the system.

@@ -1,0 +1,78 @@
+//! What a build takes from the previous one: `cached`, `restore_cache` and `save_cache` (H7).
+
+use common::assignment::AssignedBuild;
+use common::id::JobId;
+
+use super::{build, wait_built, wait_failed};
+use crate::node::Node;
+
+const INSTALL: &str = "install() { echo installing; mkdir -p packages/{a,b,c/empty}; \
+                       for file in {a,b,c}/{1,2}; do echo $file > packages/$file; done; ln -s a/1 packages/link; }";
+/// Prints everything about the packages that a release has, after a line with `listing`.
+const LIST: &str = "echo listing; find packages -printf '%p %y %m %T@ %l\\n' | sort; grep -r . packages | sort";
+
+fn assign(node: &Node, job: u64, commands: &[&str]) {
+    let commands = [&[INSTALL][..], commands].concat();
+    node.pacemaker.assign_builds(vec![AssignedBuild { job: JobId(job), ..build(node, &commands) }]);
+}
+
+/// Runs a build, and returns its log.
+async fn run(node: &Node, job: u64, commands: &[&str]) -> String {
+    assign(node, job, commands);
+    wait_built(node, job).await;
+    String::from_utf8(node.pacemaker.memory().logs.get(&JobId(job)).cloned().unwrap_or_default()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_of_later_commands_are_undone_and_other_files_are_not_copied() {
+    let node = Node::started().await;
+    let install = "cached packages source.txt -- install";
+    let identify = "stat -c '%i %z' packages/a/2";
+    let overwrite = "cp -p packages/a/1 $TMPDIR/old; echo new > packages/a/1; touch -r $TMPDIR/old packages/a/1";
+    let rearrange = "rm -r packages/b; ln -s a packages/b; chmod 700 packages/c packages/c/1; touch packages/c/new";
+    let commands = [install, LIST, identify, overwrite, rearrange];
+
+    let mut listings = Vec::new();
+    for job in 1..=3 {
+        let log = run(&node, job, &commands).await;
+        assert_eq!(log.contains("installing"), job == 1, "{log}");
+        listings.push(log.split_once("listing\n").unwrap().1.to_owned());
+    }
+
+    assert_eq!(listings[1], listings[0]);
+    assert_eq!(listings[2], listings[0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn installation_without_a_lock_file_is_reused_for_a_day_with_the_lock_file_that_it_wrote() {
+    let node = Node::started().await;
+    let install = "cached packages lock source.txt --daily -- eval 'install; echo written > lock'; cat lock";
+    let age = |hours: u8| format!("touch -d '{hours} hours ago' $XDG_CACHE_HOME/kept/packages/*/id");
+    run(&node, 1, &[install]).await;
+
+    let same_day = run(&node, 2, &[&age(23), install]).await;
+    let next_day = run(&node, 3, &[&age(25), install]).await;
+    let other_registry = run(&node, 4, &["export NPM_CONFIG_REGISTRY=other", install]).await;
+
+    assert!(same_day.starts_with("packages is as it was: source.txt did not change"), "{same_day}");
+    assert!(same_day.contains("for one day") && same_day.ends_with("\nwritten\n"), "{same_day}");
+    assert_eq!(next_day, "installing\nwritten\n");
+    assert_eq!(other_registry, "installing\nwritten\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cache_of_a_framework_survives_a_failed_build_but_not_a_change_of_the_packages() {
+    let node = Node::started().await;
+    let install = "cached packages source.txt -- install";
+    let compile = "restore_cache packages/.cache; mkdir -p packages/.cache; echo -n + >> packages/.cache/runs";
+    let save = "cat packages/.cache/runs; save_cache packages/.cache; [ ! -e packages/.cache ]";
+    run(&node, 1, &[install, compile, save]).await;
+    assign(&node, 2, &[install, compile, "false"]);
+    wait_failed(&node, 2).await;
+
+    let warm = run(&node, 3, &[install, compile, save]).await;
+    let cold = run(&node, 4, &["echo other > source.txt", install, compile, save]).await;
+
+    assert!(warm.contains("packages/.cache is from the previous build") && warm.ends_with("\n+++"), "{warm}");
+    assert_eq!(cold, "installing\n+");
+}
