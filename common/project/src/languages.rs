@@ -1,5 +1,6 @@
 //! The languages, with their versions, packages, frameworks and workspaces.
 
+pub(crate) mod build_caches;
 pub(crate) mod deno;
 pub(crate) mod dependencies;
 pub(crate) mod dotnet;

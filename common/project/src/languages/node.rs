@@ -14,7 +14,7 @@ pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
 use crate::languages::dependencies::{Dependencies, keys};
 use crate::languages::frameworks::{self, Output, UsedFramework};
-use crate::languages::members;
+use crate::languages::{build_caches, members};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 use crate::platforms::netlify;
@@ -184,7 +184,7 @@ fn add_cleanup(
         commands.chain(draft.release_commands.iter().map(|command| command.text.as_str())).collect();
     if commands.is_empty() {
         if !draft.has_no_processes() {
-            draft.arrange("rm -rf node_modules", FILE);
+            draft.arrange(build_caches::removal(source, "node_modules"), FILE);
         }
         return;
     }
@@ -262,7 +262,9 @@ struct Site {
 fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
     let Site { root, assets, .. } = site;
     if let Some(build) = &site.build {
-        draft.prepare(draft.with_package_manager(build), FILE);
+        build_caches::around(source, draft, &build_caches::of_javascript(source), |draft| {
+            draft.prepare(draft.with_package_manager(build), FILE);
+        });
     }
 
     if source.follows(Rule::BuildResults) && netlify::publish_dir(source).is_none() {
@@ -398,11 +400,13 @@ pub(crate) fn add_own_build(
 
     // As on Heroku, `heroku-postbuild` replaces `build`.
     let build = ["heroku-postbuild", "build"];
-    if !draft.build_as_declared()
-        && let Some(name) = build.iter().find(|name| script(package, name).is_some())
-    {
-        draft.prepare(manager.command(&format!("run {name}")), FILE);
-    }
+    build_caches::around(source, draft, &build_caches::of_javascript(source), |draft| {
+        if !draft.build_as_declared()
+            && let Some(name) = build.iter().find(|name| script(package, name).is_some())
+        {
+            draft.prepare(manager.command(&format!("run {name}")), FILE);
+        }
+    });
 
     for UsedFramework { framework, file } in used {
         if let Some(finish) = framework.finish {

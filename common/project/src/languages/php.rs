@@ -111,6 +111,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = if source.has("composer.lock") {
             format!("cached vendor composer.lock {COMPOSER_FILE} -- {install}")
+        } else if source.follows(Rule::ReuseBuilds) && installs_only_into_vendor(&composer) {
+            format!("cached vendor composer.lock {COMPOSER_FILE} --daily -- {install}")
         } else {
             install.to_owned()
         };
@@ -128,6 +130,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     wordpress::add(source, draft);
     true
+}
+
+/// False if a plugin or a setting may put packages elsewhere, or if they may come from the project's own files.
+fn installs_only_into_vendor(composer: &Value) -> bool {
+    ["/config/allow-plugins", "/config/vendor-dir", "/config/bin-dir", "/repositories"]
+        .iter()
+        .all(|key| composer.pointer(key).is_none())
 }
 
 /// True if Composer's packages are deployed with the project.

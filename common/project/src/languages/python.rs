@@ -9,6 +9,7 @@ use common::manifest::runtime;
 use crate::languages::dependencies::{Dependencies, Dependency, included, requirements_file};
 use crate::languages::node;
 use crate::languages::version::VersionSource;
+use crate::pattern::pattern;
 use crate::plan::draft::{Command, Draft, Program};
 use crate::{Rule, Source, toml_text};
 
@@ -18,6 +19,8 @@ const VERSION_SOURCE: VersionSource =
     VersionSource { plugin: runtime::PYTHON, files: &[".python-version", "runtime.txt"], numbers: 2 };
 /// The command that installs the packages of `uv.lock`.
 pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
+/// The command that installs the packages of `pyproject.toml`, but not the project itself.
+const UV_INSTALL: &str = ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml";
 /// Files that only Python projects have, and the commands that install their packages.
 const INSTALL_COMMANDS: [(&str, &str); 6] = [
     ("uv.lock", UV_SYNC),
@@ -176,26 +179,43 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
             Some((file, format!(".venv/bin/pip install -r {file}{limits}")))
         }
         // pip would try to build a package from `pyproject.toml`.
-        None if is_application() => Some((
-            "pyproject.toml",
-            ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml".to_owned(),
-        )),
+        None if is_application() => Some(("pyproject.toml", UV_INSTALL.to_owned())),
         None => first_listed.map(|(file, install)| (file, install.to_owned())),
     }
 }
 
-/// The commands that install packages. They run only when the files change, or every time if the project itself is a
-/// package.
+/// The commands that install packages. They run when the files change, after a day if versions are not pinned, and
+/// every time if the project itself is a package.
 fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     let text = source.text(file).unwrap_or_default();
     let is_package = ["pyproject.toml", "setup.py"].contains(&file)
         || text.lines().map(str::trim_start).any(|line| line.starts_with("-e") || line.starts_with('.'));
-    if is_package {
+    let reuses_builds = source.follows(Rule::ReuseBuilds);
+    let only_lists_packages =
+        commands.contains(UV_INSTALL) && !pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(&text);
+    let is_reusable = !is_package || (reuses_builds && only_lists_packages);
+    if !is_reusable {
         return commands.to_owned();
     }
 
-    let files: Vec<String> = included(source, file).iter().map(|file| quoted(file)).collect();
-    format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
+    let files = included(source, file);
+    let mut inputs: Vec<String> = files.iter().map(|file| quoted(file)).collect();
+    if reuses_builds && !files.iter().all(|file| pins_versions(source, file)) {
+        inputs.push("--daily".to_owned());
+    }
+    format!("cached .venv {} -- bash -c '{commands}'", inputs.join(" "))
+}
+
+/// True for a lock file, and for a list of requirements in which each has an exact version.
+fn pins_versions(source: &Source<'_>, file: &str) -> bool {
+    if file.ends_with(".lock") {
+        return true;
+    }
+
+    let text = source.text(file).unwrap_or_default();
+    let exact = pattern!(r"^[^;#]*==[^*;#]*($|[;#])");
+    let is_requirement = |line: &&str| line.starts_with(char::is_alphanumeric);
+    file != "pyproject.toml" && text.lines().map(str::trim).filter(is_requirement).all(|line| exact.is_match(line))
 }
 
 /// The version of Python in the file that describes the project.

@@ -2,17 +2,15 @@
 
 use common::manifest::runtime;
 
-use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::version::VersionSource;
-use crate::languages::{frameworks, node};
+use crate::languages::{build_caches, frameworks, node};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
+use crate::{Rule, Source};
 
 const GEMFILE: &str = "Gemfile";
 const LOCK_FILE: &str = "Gemfile.lock";
-/// The prefix that skips an installation while the gems stay the same.
-const CACHE_PREFIX: &str = "cached vendor/bundle Gemfile.lock Gemfile -- ";
 const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::RUBY, files: &[".ruby-version"], numbers: 2 };
 
 /// Files that may be a Sinatra program, which has its own server.
@@ -83,6 +81,20 @@ fn requested_version(source: &Source<'_>) -> Option<(String, &'static str)> {
     Some((series.to_owned(), LOCK_FILE))
 }
 
+/// The command that installs the gems, unless an earlier build has installed the same.
+fn install_command(source: &Source<'_>, facts: &Facts) -> &'static str {
+    let gemfile = source.text(GEMFILE).unwrap_or_default();
+    let reads_other_files = pattern!(r"\b(gemspec|path|eval|eval_gemfile|require_relative|File|Dir|ENV)\b");
+
+    if facts.is_locked {
+        "cached vendor/bundle Gemfile.lock Gemfile -- bundle install"
+    } else if source.follows(Rule::ReuseBuilds) && !reads_other_files.is_match(&gemfile) {
+        "cached vendor/bundle Gemfile.lock Gemfile --daily -- bundle install"
+    } else {
+        "bundle install"
+    }
+}
+
 /// Adds a Ruby project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(facts) = detect(source) else {
@@ -99,13 +111,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         if draft.tools.contains_key("ruby") {
             draft.arrange(ACCEPT_ANY_PATCH, GEMFILE);
         }
-        let cache = if facts.is_locked { CACHE_PREFIX } else { "" };
-        draft.prepare(format!("{cache}bundle install"), GEMFILE);
+        draft.prepare(install_command(source, &facts), GEMFILE);
         node::add_assets(source, draft);
     }
     if facts.has_rails_assets {
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
-        draft.prepare(command, "app/assets");
+        build_caches::around(source, draft, &[build_caches::SPROCKETS], |draft| draft.prepare(command, "app/assets"));
     }
 
     if draft.has_no_processes()

@@ -2,8 +2,8 @@
 
 use common::manifest::runtime;
 
-use crate::languages::node;
 use crate::languages::version::{declared, toolchain};
+use crate::languages::{build_caches, node};
 use crate::plan::draft::{Draft, Language, Program};
 use crate::platforms::netlify::{NETLIFY, publish_dir};
 use crate::{Source, toml_text};
@@ -41,7 +41,9 @@ pub(crate) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
     node::add_packages(source, draft);
 
     // The site has several hostnames here.
-    draft.prepare("hugo --minify --baseURL /", file);
+    build_caches::around(source, draft, &[build_caches::HUGO], |draft| {
+        draft.prepare("hugo --minify --baseURL /", file)
+    });
     let root = publish_dir(source).unwrap_or_else(|| "public".to_owned());
     draft.serve(Program::Files(root), file);
     true

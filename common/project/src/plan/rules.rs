@@ -92,6 +92,8 @@ pub(crate) enum Rule {
     CronLimits,
     /// The previous release does not stay warm if a type that gets requests also runs a scheduler or a queue.
     BackgroundWork,
+    /// Frameworks keep their caches between builds, and packages without a lock file are reused for a day.
+    ReuseBuilds,
 }
 
 impl Rule {
@@ -134,7 +136,7 @@ impl Rule {
             | Self::OwnAddresses
             | Self::Postinstall
             | Self::VersionVariables => Generation::Third,
-            Self::ImportInWorkers | Self::CronLimits | Self::BackgroundWork => Generation::Fourth,
+            Self::ImportInWorkers | Self::CronLimits | Self::BackgroundWork | Self::ReuseBuilds => Generation::Fourth,
         }
     }
 }

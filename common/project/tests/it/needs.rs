@@ -10,6 +10,7 @@ mod node;
 mod own_setup;
 mod platforms;
 mod results;
+mod reuse;
 mod workspaces;
 
 use common::manifest;

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::version::dev_engine;
 use super::{FILE, script};
 use crate::Source;
+use crate::languages::dependencies::keys;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
 use crate::pattern::pattern;
@@ -24,6 +25,8 @@ const LOCK_FILES: [(&str, &str); 6] = [
     ("bun.lock", BUN),
     ("bun.lockb", BUN),
 ];
+/// The files with settings that change what is installed.
+const SETTINGS_FILES: [&str; 5] = [".npmrc", ".yarnrc", ".yarnrc.yml", ".pnpmfile.cjs", "bunfig.toml"];
 /// The project's own scripts that an installation runs, in their order. Yarn 2 and later leave out `prepare`.
 const INSTALL_SCRIPTS: [&str; 4] = ["preinstall", "install", "postinstall", "prepare"];
 /// Build tools are usually development dependencies.
@@ -158,18 +161,28 @@ impl PackageManager {
         draft.prepare(self.install_command(), reason);
     }
 
-    /// Adds the installation of all packages. With a lock file, they come from the cache until the lock file changes.
+    /// Adds the installation of all packages. They come from the cache until the lock file changes, or for a day if
+    /// there is none.
     pub(super) fn add_cached_install(&self, source: &Source<'_>, draft: &mut Draft, package: &Value, reason: &str) {
-        let Some(lock) = self.lock else {
+        let is_reusable = source.follows(Rule::ReuseBuilds) && has_only_published_packages(package);
+        if self.lock.is_none() && !is_reusable {
             return self.add_install(draft, reason);
-        };
+        }
         let scripts = self.install_scripts(source, package);
 
-        let mut inputs = vec![lock.to_owned(), FILE.to_owned()];
+        // Without a lock file, `cached` restores the one that the installation writes.
+        let lock = self.lock.or_else(|| Some(LOCK_FILES.into_iter().find(|(_, name)| *name == self.name)?.0));
+        let mut inputs: Vec<String> = lock.into_iter().chain([FILE]).map(str::to_owned).collect();
+        if source.follows(Rule::ReuseBuilds) {
+            inputs.extend(SETTINGS_FILES.into_iter().filter(|file| source.has(file)).map(str::to_owned));
+        }
         // A changed patch does not apply to packages that have its earlier version.
         if scripts.iter().filter_map(|name| script(package, name)).any(|command| command.contains("patch-package")) {
             let patches = source.paths.iter().filter(|path| path.starts_with("patches/"));
             inputs.extend(patches.map(|path| quoted(path)));
+        }
+        if self.lock.is_none() {
+            inputs.push("--daily".to_owned());
         }
         let install = format!("cached node_modules {} -- {}", inputs.join(" "), self.install_command());
         draft.prepare(install, reason);
@@ -210,6 +223,17 @@ impl PackageManager {
         let command = self.with_fallback(self.prune_arguments()?);
         Some(format!("[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"))
     }
+}
+
+/// True if a project has packages, and none of them comes from its own files, which can change with any deployment.
+fn has_only_published_packages(package: &Value) -> bool {
+    let has_packages =
+        ["dependencies", "devDependencies"].iter().any(|section| keys(package, section).next().is_some());
+    let local = pattern!(r#":"((file|link|portal|patch|git\+file):|\.\.?/|[^"]*\.(tgz|tar\.gz)")"#);
+    let sections = ["dependencies", "devDependencies", "optionalDependencies", "overrides", "resolutions", "pnpm"];
+    let has_local = sections.iter().filter_map(|name| package.get(name)).any(|list| local.is_match(&list.to_string()));
+
+    has_packages && !has_local && package.pointer("/pnpm/patchedDependencies").is_none()
 }
 
 /// The package manager that a project's files ask for.

@@ -1,0 +1,63 @@
+//! The directories in which frameworks keep what they have compiled, for the next build and not for the release.
+//!
+//! Older nodes lack `restore_cache` and `save_cache`, so the commands also work without them.
+
+use crate::languages::dependencies::Dependencies;
+use crate::plan::draft::Draft;
+use crate::{Rule, Source};
+
+/// The npm packages of frameworks, and their caches. Caches of downloaded content, such as Eleventy's, and caches that
+/// need the previous output, such as Gatsby's, would change the result.
+const JAVASCRIPT: [(&str, &str); 8] = [
+    ("next", NEXT),
+    ("@angular/cli", ".angular/cache"),
+    ("parcel", ".parcel-cache"),
+    ("astro", "node_modules/.astro/assets"),
+    ("@docusaurus/core", "node_modules/.cache/webpack"),
+    ("react-scripts", "node_modules/.cache/default-production"),
+    ("react-scripts|@vue/cli-service", "node_modules/.cache/babel-loader"),
+    ("@vue/cli-service", "node_modules/.cache/vue-loader"),
+];
+const NEXT: &str = ".next/cache";
+pub(crate) const SPROCKETS: &str = "tmp/cache/assets";
+pub(crate) const HUGO: &str = "resources/_gen/images";
+
+/// The caches of a project's JavaScript frameworks.
+pub(crate) fn of_javascript(source: &Source<'_>) -> Vec<&'static str> {
+    let packages = Dependencies::node(source);
+    JAVASCRIPT.into_iter().filter(|(names, _)| packages.has(names)).map(|(_, cache)| cache).collect()
+}
+
+/// Adds the commands of `add_build`, and surrounds them with the commands that restore and save these caches.
+pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], add_build: impl FnOnce(&mut Draft)) {
+    let start = draft.prepare.len();
+    add_build(draft);
+    if !source.follows(Rule::ReuseBuilds) {
+        return;
+    }
+    let build = draft.prepare.split_off(start);
+    let Some(reason) = build.first().map(|command| command.reason.clone()) else {
+        return;
+    };
+
+    for cache in caches {
+        draft.arrange(format!("restore_cache {cache} 2> /dev/null || true"), &reason);
+    }
+    if caches.contains(&NEXT) {
+        // Pages would be rendered with the responses that an earlier build has fetched.
+        draft.arrange(format!("rm -rf {NEXT}/fetch-cache"), &reason);
+    }
+    draft.prepare.extend(build);
+    for cache in caches {
+        draft.arrange(removal(source, cache), &reason);
+    }
+}
+
+/// The command that takes a cache or a `cached` directory out of the release.
+pub(crate) fn removal(source: &Source<'_>, directory: &str) -> String {
+    if source.follows(Rule::ReuseBuilds) {
+        format!("save_cache {directory} 2> /dev/null || rm -rf {directory}")
+    } else {
+        format!("rm -rf {directory}")
+    }
+}

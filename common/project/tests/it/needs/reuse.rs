@@ -1,0 +1,57 @@
+//! What a build takes from the previous one (H7).
+
+use super::{FLASK, check};
+
+#[test]
+fn next_gets_its_cache_without_the_responses_that_it_has_fetched() {
+    let package = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15"}}"#;
+
+    check(
+        &[("package.json", package)],
+        &["restore_cache .next/cache", "rm -rf .next/cache/fetch-cache", "save_cache .next/cache"],
+    );
+}
+
+#[test]
+fn site_keeps_its_packages_for_the_next_build() {
+    let package = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}"#;
+
+    check(&[("package.json", package), ("index.html", "")], &["save_cache node_modules ", "!restore_cache"]);
+}
+
+#[test]
+fn packages_without_a_lock_file_are_reused_for_a_day() {
+    check(
+        &[("package.json", r#"{"dependencies": {"express": "5"}}"#), (".npmrc", ""), ("server.js", "")],
+        &["cached node_modules package-lock.json package.json .npmrc --daily --"],
+    );
+    check(
+        &[("composer.json", r#"{"require": {"slim/slim": "^4"}}"#), ("index.php", "")],
+        &["cached vendor composer.lock composer.json --daily --"],
+    );
+    check(&[("Gemfile", "gem 'rack'\n"), ("config.ru", "")], &["cached vendor/bundle Gemfile.lock Gemfile --daily --"]);
+    check(
+        &[("pyproject.toml", "[project]\ndependencies = [\"flask\"]\n"), ("app.py", FLASK)],
+        &["cached .venv pyproject.toml --daily --"],
+    );
+}
+
+#[test]
+fn requirements_count_as_a_lock_file_if_each_has_an_exact_version() {
+    for (requirements, expected) in [
+        ("# Pinned.\r\nflask==3.1.0 \\\r\n  --hash=sha256:0a\r\n", "!--daily"),
+        ("flask==3.*\n", "--daily"),
+        ("flask==3.1.0\nrich; os_name == 'posix'\n", "--daily"),
+    ] {
+        check(&[("requirements.txt", requirements), ("app.py", FLASK)], &["cached .venv", expected]);
+    }
+}
+
+#[test]
+fn packages_from_the_projects_own_files_are_installed_every_time() {
+    check(&[("package.json", r#"{"dependencies": {"shared": "file:shared"}}"#), ("server.js", "")], &["!cached"]);
+    check(&[("Gemfile", "gem 'shared', path: 'shared'\n"), ("config.ru", "")], &["!cached"]);
+
+    let composer = r#"{"require": {"a/shared": "*"}, "repositories": [{"type": "path", "url": "shared"}]}"#;
+    check(&[("composer.json", composer), ("index.php", "")], &["!cached"]);
+}
