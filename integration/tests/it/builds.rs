@@ -1,5 +1,7 @@
 //! Building again, without the cache, and with a language that no node has.
 
+mod random_changes;
+
 use std::fs;
 
 use anyhow::Result;
