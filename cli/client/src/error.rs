@@ -30,7 +30,7 @@ const OUTPUT_LINES_SHOWN: usize = 20;
 pub mod code {
     /// The command line is invalid.
     pub const USAGE: &str = "usage";
-    /// No pacemaker can be reached.
+    /// No pacemaker can be reached, or a transfer has lost its connection.
     pub const UNREACHABLE: &str = "unreachable";
     /// The user is not logged in.
     pub const NOT_LOGGED_IN: &str = "not_logged_in";
@@ -222,8 +222,17 @@ impl CommandError {
         self
     }
 
+    /// A transfer that had begun, and has lost its connection.
+    pub(crate) fn broken_transfer(action: impl Into<String>, url: &str) -> Self {
+        Self::new(code::UNREACHABLE, action, format!("the transfer broke off: the connection to {url} was lost"))
+            .next("try again; if it breaks again, check your network and `pm cluster status`")
+    }
+
     /// An error that the API reported, or a failure to reach it.
     pub fn api(action: impl Into<String>, url: &str, error: &pacemaker_client::Error) -> Self {
+        if matches!(error, pacemaker_client::Error::Broken { .. }) {
+            return Self::broken_transfer(action, url);
+        }
         if let Some(problem) = error.problem()
             && problem.code == ROUTER_ANSWERED
         {

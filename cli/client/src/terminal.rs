@@ -3,6 +3,7 @@
 pub(crate) mod background;
 pub mod browser;
 pub mod confirm;
+pub(crate) mod data;
 pub mod output;
 pub mod progress;
 pub(crate) mod session;

@@ -9,8 +9,7 @@ use common::api::comparison::{DryRun, dry_run_path};
 use common::api::{Endpoint, Form, Json, Names, NoQuery, Watch, WatchQuery};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
-use parking_lot::Mutex;
-use reqwest::{RequestBuilder, Response};
+use reqwest::{Body, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -120,20 +119,15 @@ impl Client {
     where
         P: Names + Send,
     {
-        // The body can be sent only once, so ask only the pacemaker that answered last.
-        let input = Mutex::new(input.map(reqwest::Body::wrap_stream));
         let action = endpoint.action;
         let path = endpoint.path_to(&names);
-        let build = |request: RequestBuilder| {
-            let input = input.lock().take();
-            match input {
-                Some(input) => request.body(input),
-                None => request,
-            }
+        let method = method(endpoint);
+        let response = match input {
+            Some(input) => self.transport.send_input(action, method, &path, Body::wrap_stream(input)).await?,
+            None => self.transport.send(action, method, &path, RetryPolicy::OneRound, |request| request).await?,
         };
 
-        let response = self.transport.send(action, method(endpoint), &path, RetryPolicy::OneRound, build).await?;
         let response = accept(action, response).await?;
-        Ok(response.bytes_stream().map(move |chunk| chunk.map_err(|source| Error::Answer { action, source })))
+        Ok(response.bytes_stream().map(move |chunk| chunk.map_err(|source| Error::broken(action, source))))
     }
 }

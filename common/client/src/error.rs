@@ -42,6 +42,14 @@ pub enum Error {
         /// The cause.
         source: reqwest::Error,
     },
+    /// The connection was lost in the middle of a transfer.
+    #[error("could not {action}: the transfer broke off")]
+    Broken {
+        /// The action that the request was meant to perform.
+        action: &'static str,
+        /// The cause.
+        source: io::Error,
+    },
     /// A file could not be read for its upload.
     #[error("could not read {path} to upload it")]
     File {
@@ -61,6 +69,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn broken(action: &'static str, source: reqwest::Error) -> Self {
+        Self::Broken { action, source: io::Error::other(source) }
+    }
+
     /// The problem document, if the pacemaker refused.
     pub fn problem(&self) -> Option<&Problem> {
         match self {
@@ -68,6 +80,7 @@ impl Error {
             Self::Configuration { .. }
             | Self::Unreachable { .. }
             | Self::Answer { .. }
+            | Self::Broken { .. }
             | Self::File { .. }
             | Self::UploadStuck { .. } => None,
         }
@@ -106,7 +119,7 @@ impl Error {
     /// True if no pacemaker answered, so that a retry may help.
     pub fn is_unreachable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Answer { .. } => true,
+            Self::Unreachable { .. } | Self::Answer { .. } | Self::Broken { .. } => true,
             Self::Refused { problem, .. } => problem.status == 503,
             Self::Configuration { .. } | Self::File { .. } | Self::UploadStuck { .. } => false,
         }

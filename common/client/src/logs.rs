@@ -17,8 +17,8 @@ use crate::Client;
 use crate::error::Error;
 use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, WATCH_TIMEOUT, accept};
 
-/// The time limit for reading the result of a search: the result may be large, and a person may read it in a pager.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// The time limit for reading the result of a search: a person may read it in a pager, with many long pauses.
+const SEARCH_TIMEOUT: Duration = Duration::from_hours(24);
 /// The longest entry: a line that is not split, with every byte escaped.
 const ENTRY_MAX_BYTES: u64 = 2 << 20;
 
@@ -115,7 +115,7 @@ impl Client {
     pub async fn search_logs(&self, application: ApplicationId, search: &LogSearch) -> Result<LogEntries, Error> {
         let path = SEARCH.path_to(&application);
         let build = |request: reqwest::RequestBuilder| request.query(search).timeout(SEARCH_TIMEOUT);
-        let response = self.transport.send(SEARCH.action, Method::GET, &path, RetryPolicy::OneRound, build).await?;
+        let response = self.transport.send_after_pause(SEARCH.action, &path, build).await?;
         let body = accept(SEARCH.action, response).await?.bytes_stream();
         Ok(log_entries(body.map_err(io::Error::other)))
     }
@@ -165,13 +165,13 @@ impl Client {
 
         let response = self
             .transport
-            .send(action, Method::GET, path, RetryPolicy::OneRound, |request| {
+            .send_after_pause(action, path, |request| {
                 request.query(&query).header(LOG_TIMES, CLIENT_TIMES_MAX).timeout(WATCH_TIMEOUT)
             })
             .await?;
 
         let response = accept(action, response).await?;
-        LogChunk::read(response, position).await.map_err(|source| Error::Answer { action, source })
+        LogChunk::read(response, position).await.map_err(|source| Error::broken(action, source))
     }
 }
 

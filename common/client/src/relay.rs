@@ -1,7 +1,7 @@
 //! Forwards requests to the pacemakers unchanged. Clients authenticate themselves; this node adds only a key that lets
 //! pacemakers trust the client address it reports.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use common::api::{NoQuery, VISITOR, cluster, nodes};
 use common::secret::Secret;
 use node::tls::Tls;
 use parking_lot::Mutex;
-use reqwest::header::{CONNECTION, HOST, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use reqwest::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use tokio::time::Instant;
 
 use crate::Client;
 use crate::error::Error;
-use crate::transport::{anonymous_pool, configuration, plain_pool};
+use crate::transport::{Trust, anonymous_pool, configuration, plain_pool, upload, upload_address};
 
 /// How long a pacemaker may take to say that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,6 +23,8 @@ const READY_TTL: Duration = Duration::from_secs(1);
 
 /// How long this node's key is reused. The key changes when a pacemaker is removed.
 const KEY_TTL: Duration = Duration::from_secs(10);
+/// The largest body that is sent through the pool. The pacemaker's kernel accepts that much even if it is not read.
+const POOLED_BODY_MAX_BYTES: u64 = 64 * 1024;
 
 /// Forwards requests.
 #[derive(Debug)]
@@ -30,6 +32,7 @@ pub struct Relay {
     /// Has the current endpoints of the pacemakers.
     pacemakers: Client,
     http: reqwest::Client,
+    trust: Trust,
     /// The pacemaker that was ready last.
     last_ready: Mutex<Option<ReadyPacemaker>>,
     /// Counts the searches for a ready pacemaker, so that each search starts at a different endpoint.
@@ -41,6 +44,7 @@ pub struct Relay {
 #[derive(Clone, Debug)]
 struct ReadyPacemaker {
     endpoint: String,
+    upload_address: Option<SocketAddr>,
     answered_at: Instant,
 }
 
@@ -65,6 +69,7 @@ impl Relay {
         Ok(Self {
             pacemakers,
             http,
+            trust: tls.map_or(Trust::System, |tls| Trust::Authority(tls.identity().authority.as_str().into())),
             last_ready: Mutex::default(),
             rotation: AtomicUsize::new(0),
             key: Mutex::default(),
@@ -81,7 +86,8 @@ impl Relay {
         visitor: Option<IpAddr>,
     ) -> Result<http::Response<reqwest::Body>, Error> {
         const ACTION: &str = "forward a request";
-        let endpoint = self.find_ready_pacemaker().await?;
+        let ReadyPacemaker { endpoint, upload_address, .. } = self.find_ready_pacemaker().await?;
+        let is_upload = is_upload(request.headers());
 
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -112,10 +118,13 @@ impl Relay {
         parts.version = http::Version::default();
         let unreachable = |source| Error::Unreachable { endpoint: endpoint.clone(), action: ACTION, source };
         let request = reqwest::Request::try_from(http::Request::from_parts(parts, body)).map_err(unreachable)?;
-        let answer = self.http.execute(request).await.map_err(|error| {
-            *self.last_ready.lock() = None;
-            unreachable(error)
-        })?;
+        let answer = match upload_address {
+            Some(address) if is_upload => {
+                upload(address, &self.trust, request).await.map_err(|source| Error::Broken { action: ACTION, source })
+            }
+            Some(_) | None => self.http.execute(request).await.map_err(unreachable),
+        };
+        let answer = answer.inspect_err(|_| *self.last_ready.lock() = None)?;
 
         let mut answer = http::Response::from(answer);
         if answer.status() != http::StatusCode::SWITCHING_PROTOCOLS {
@@ -147,12 +156,12 @@ impl Relay {
     }
 
     /// Finds a pacemaker that is ready, because the body of a request can be sent only once.
-    async fn find_ready_pacemaker(&self) -> Result<String, Error> {
+    async fn find_ready_pacemaker(&self) -> Result<ReadyPacemaker, Error> {
         let last_ready = self.last_ready.lock().clone();
         if let Some(pacemaker) = last_ready
             && pacemaker.answered_at.elapsed() < READY_TTL
         {
-            return Ok(pacemaker.endpoint);
+            return Ok(pacemaker);
         }
 
         // Take turns, so that the first pacemaker, which may be the leader, does not serve all open pages.
@@ -166,14 +175,21 @@ impl Relay {
             let url = format!("{endpoint}{}", cluster::READY.path);
             let response = self.http.get(url).timeout(READY_TIMEOUT).send().await;
             match response.and_then(reqwest::Response::error_for_status) {
-                Ok(_) => {
-                    let pacemaker = ReadyPacemaker { endpoint: endpoint.clone(), answered_at: Instant::now() };
-                    *self.last_ready.lock() = Some(pacemaker);
-                    return Ok(endpoint);
+                Ok(response) => {
+                    let upload_address = upload_address(&response);
+                    let pacemaker = ReadyPacemaker { endpoint, upload_address, answered_at: Instant::now() };
+                    *self.last_ready.lock() = Some(pacemaker.clone());
+                    return Ok(pacemaker);
                 }
                 Err(source) => last_error = Error::Unreachable { endpoint, action: "find a pacemaker", source },
             }
         }
         Err(last_error)
     }
+}
+
+/// True if a request's body is large, or of unknown size.
+fn is_upload(headers: &HeaderMap) -> bool {
+    let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    headers.contains_key(TRANSFER_ENCODING) || length.is_some_and(|length| length > POOLED_BODY_MAX_BYTES)
 }

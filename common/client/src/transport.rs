@@ -2,20 +2,22 @@
 //!
 //! Every request can safely be repeated: it only reads, or it has an `Idempotency-Key`, an offset, a sequence number
 //! or the node's own key. So if a pacemaker is unreachable, drops the connection or is busy (503), the next one is
-//! tried.
+//! tried. The exception is a stream of input, which can be sent only once.
 
 mod http;
 mod route;
+mod uploads;
 
 use std::time::Duration;
 
+use common::api::cluster::READY;
 use common::api::protection::RETURN_POINT;
 use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use node::tls::Tls;
 use reqwest::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER};
-use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Body, Method, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -25,6 +27,7 @@ use crate::transport::http::Http;
 
 pub(crate) use crate::transport::http::{anonymous_pool, build, node_settings, plain_pool};
 use crate::transport::route::{Candidate, Route};
+pub(crate) use crate::transport::uploads::{Trust, upload, upload_address};
 
 /// The timeout of an answer if the request can go to another pacemaker, or if its caller repeats it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -49,6 +52,7 @@ const ERROR_TEXT_MAX_CHARACTERS: usize = 400;
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     http: Http,
+    trust: Trust,
     route: Route,
     /// Marked as sensitive, so that it is never printed. None for nodes, which present certificates.
     authorization: Option<HeaderValue>,
@@ -87,12 +91,19 @@ impl Transport {
             Some(authority) => Http::pinned(endpoints, authority)?,
             None => Http::plain(endpoints)?,
         };
-        Ok(Self { http, route, authorization: Some(authorization), report_point: None })
+        let trust = authority.map_or(Trust::System, |authority| Trust::Authority(authority.into()));
+        Ok(Self { http, trust, route, authorization: Some(authorization), report_point: None })
     }
 
     /// Authenticates with a node's certificate.
     pub(crate) fn with_tls(endpoints: &[String], tls: &Tls) -> Result<Self, Error> {
-        Ok(Self { route: Route::new(endpoints)?, http: Http::for_node(tls)?, authorization: None, report_point: None })
+        Ok(Self {
+            route: Route::new(endpoints)?,
+            http: Http::for_node(tls)?,
+            trust: Trust::Node(tls.clone()),
+            authorization: None,
+            report_point: None,
+        })
     }
 
     /// Trusts the authority and has no credentials, for a machine that is joining.
@@ -100,6 +111,7 @@ impl Transport {
         Ok(Self {
             route: Route::new(endpoints)?,
             http: Http::pinned(endpoints, authority)?,
+            trust: Trust::Authority(authority.into()),
             authorization: None,
             report_point: None,
         })
@@ -240,13 +252,58 @@ impl Transport {
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let endpoint = &candidate.endpoint;
-        let mut request = http
-            .request(method.clone(), format!("{endpoint}{path}"))
-            .header(PROTOCOL_HEADER, ProtocolVersion::CURRENT.0);
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
+        let request = self.begin_request(http, method.clone(), format!("{endpoint}{path}"));
         build(request).send().await.map_err(|source| Error::Unreachable { endpoint: endpoint.clone(), action, source })
+    }
+
+    /// A request with the headers that all requests have.
+    fn begin_request(&self, http: &reqwest::Client, method: Method, url: String) -> RequestBuilder {
+        let request = http.request(method, url).header(PROTOCOL_HEADER, ProtocolVersion::CURRENT.0);
+        match &self.authorization {
+            Some(authorization) => request.header(AUTHORIZATION, authorization),
+            None => request,
+        }
+    }
+
+    /// Sends a `GET` in one round, but repeats it if its connection turns out to be closed. A reader of the output may
+    /// have blocked this process for so long that the pacemaker has closed the idle connection.
+    pub(crate) async fn send_after_pause(
+        &self,
+        action: &'static str,
+        path: &str,
+        build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
+    ) -> Result<Response, Error> {
+        let request_line = RequestLine { method: &Method::GET, path };
+        let send = || self.send_in_rounds(action, request_line, RetryPolicy::OneRound, &build);
+        match send().await {
+            Err(error) if error.is_cut_off() => send().await,
+            result => result,
+        }
+    }
+
+    /// Sends a stream of input. It can be sent only once, so this first finds a pacemaker that answers.
+    pub(crate) async fn send_input(
+        &self,
+        action: &'static str,
+        method: Method,
+        path: &str,
+        input: Body,
+    ) -> Result<Response, Error> {
+        let ready = self.send_after_pause(action, READY.path, |request| request.timeout(ANSWER_TIMEOUT)).await?;
+        let endpoint = ready.url().as_str().trim_end_matches(READY.path);
+
+        let broken = |source| Error::broken(action, source);
+        let request = self.begin_request(&self.http.current()?, method, format!("{endpoint}{path}")).body(input);
+        let response = match upload_address(&ready) {
+            Some(address) => {
+                let request = request.build().map_err(broken)?;
+                upload(address, &self.trust, request).await.map_err(|source| Error::Broken { action, source })?
+            }
+            None => request.send().await.map_err(broken)?,
+        };
+
+        self.report_return_points(&response);
+        Ok(response)
     }
 
     /// Reads a JSON document.

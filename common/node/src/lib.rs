@@ -1,8 +1,8 @@
 //! The parts that all roles of a node share.
 //!
-//! With these parts, roles reach each other ([`tls`], [`dialer`], [`supervisor`]), protect their routes and secrets
-//! ([`Gate`], [`DiskKey`], [`rule_key`]), ask outside services ([`http`], [`registry`], [`openid`]), and read what
-//! people type ([`dotenv`], [`hostname`]).
+//! With these parts, roles reach each other ([`tls`], [`dialer`], [`liveness`], [`supervisor`]), protect their routes
+//! and secrets ([`Gate`], [`DiskKey`], [`rule_key`]), ask outside services ([`http`], [`registry`], [`openid`]), and
+//! read what people type ([`dotenv`], [`hostname`]).
 
 mod cached_file;
 #[cfg(target_os = "linux")]
@@ -13,6 +13,7 @@ mod gate;
 pub mod hostname;
 pub mod http;
 pub mod instance_request;
+pub mod liveness;
 pub mod openid;
 pub mod registry;
 pub mod retry;

@@ -126,10 +126,11 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
         Err(error) => {
             tracing::debug!(error = error_chain(&error), "could not forward an API request: no pacemaker responds");
             let status = StatusCode::SERVICE_UNAVAILABLE;
+            let is_broken = matches!(error, pacemaker_client::Error::Broken { .. });
             let problem = Problem::new(
                 status.as_u16(),
                 "no_pacemaker",
-                "No pacemaker answers.",
+                if is_broken { "The transfer to the pacemaker broke off." } else { "No pacemaker answers." },
                 "Applications keep running, but changes are not possible now. Try again soon.",
             );
             let headers =

@@ -8,17 +8,21 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use common::node::Role;
+use host::Interval;
 use host::bugs::contain;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use node::liveness::{PeerWatch, limit_silence};
 use node::tls::{Peer, PeerIdentity, Tls, TlsListener};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -39,11 +43,12 @@ const NODE_HEAD_LIMIT: Duration = Duration::from_secs(120);
 const ANONYMOUS_HEAD_LIMIT: Duration = Duration::from_secs(30);
 /// Concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
-/// How long a connection may be silent before a keepalive probe.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long sent data may stay unacknowledged. A machine that loses power closes no connection, and a watch would
+/// How long a client's machine may answer nothing. A machine that loses power closes no connection, and a watch would
 /// otherwise keep it for a quarter of an hour.
-const SILENCE_LIMIT: Duration = Duration::from_secs(30);
+const SILENCE_LIMIT: Interval = Interval::new("peer_silence", Duration::from_secs(30));
+/// How long an HTTP/2 connection may be silent before a ping, and how long the answer may take.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The wait after the process has run out of descriptors.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(100);
 /// How long requests in progress may continue after the shutdown; following a log would never end.
@@ -143,13 +148,22 @@ impl Service {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.get_ref().0,
         };
-        if let Err(error) = prepare(socket) {
+        let watch = prepare(socket, identity.as_ref()).unwrap_or_else(|error| {
             tracing::debug!(%error, %address, "could not set the options of a connection");
-        }
+            None
+        });
 
-        match stream {
-            Stream::Plain(stream) => self.serve_requests(stream, address, identity).await,
-            Stream::Tls(stream) => self.serve_requests(*stream, address, identity).await,
+        let abort = self.abort.clone();
+        let requests = match stream {
+            Stream::Plain(stream) => host::boxed(self.serve_requests(stream, address, identity)),
+            Stream::Tls(stream) => host::boxed(self.serve_requests(*stream, address, identity)),
+        };
+        match watch {
+            Some(watch) => {
+                watch.during(requests).await;
+                abort.run_until_cancelled(watch.finish()).await;
+            }
+            None => requests.await,
         }
         drop(permit);
     }
@@ -178,8 +192,8 @@ impl Service {
             .http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
-            .keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(SILENCE_LIMIT - KEEPALIVE_INTERVAL);
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT);
 
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
@@ -199,15 +213,12 @@ impl Service {
     }
 }
 
-/// Disables delays for small writes, and detects machines that have vanished.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
-    use rustix::net::sockopt;
-
+/// Disables delays for small writes, and detects machines that have vanished. Returns a watch if the client may pause.
+fn prepare(stream: &TcpStream, identity: Option<&PeerIdentity>) -> io::Result<Option<PeerWatch>> {
     stream.set_nodelay(true)?;
-    sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)?;
-    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
-    let limit = u32::try_from(SILENCE_LIMIT.as_millis()).unwrap_or(u32::MAX);
-    sockopt::set_tcp_user_timeout(stream, limit)?;
-    Ok(())
+    limit_silence(stream.as_fd(), SILENCE_LIMIT.get())?;
+
+    // Users pause, and so do the pacemakers that read for them. Other nodes do not, and there may be thousands.
+    let may_pause = identity.is_none_or(|identity| identity.roles.contains(&Role::Pacemaker));
+    may_pause.then(|| PeerWatch::new(stream.as_fd(), SILENCE_LIMIT.get())).transpose()
 }

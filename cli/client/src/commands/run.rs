@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::job::finish;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+use crate::terminal::data;
 
 /// Arguments of `pm run`.
 #[derive(Debug, Args)]
@@ -262,10 +263,7 @@ async fn show(
         frames.push(&chunk.map_err(connection.failed(action))?);
         while let Some((kind, content)) = frames.next_frame().map_err(|error| stream_error(&error.to_string()))? {
             let written = match kind {
-                FrameKind::Output => {
-                    let mut stdout = io::stdout().lock();
-                    stdout.write_all(&content).and_then(|()| stdout.flush())
-                }
+                FrameKind::Output => data::write(&content),
                 FrameKind::Errors => io::stderr().lock().write_all(&content),
                 FrameKind::End => {
                     return serde_json::from_slice(&content).map_err(|error| stream_error(&error.to_string()));
@@ -283,7 +281,7 @@ async fn show(
             }
         }
     }
-    Err(stream_error("the connection to the node was lost, which ended the command"))
+    Err(stream_error("the transfer broke off: the connection to the node was lost, which ended the command"))
 }
 
 fn size() -> TerminalSize {

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::Interval;
 use node::tls::{self, ExpectedPeer, Tls};
 use parking_lot::Mutex;
 use reqwest::ClientBuilder;
@@ -18,7 +19,7 @@ const LOCAL_API: &str = "paasmaker.localhost";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The connect timeout of a user with a single endpoint: there is no other endpoint to try, and a mobile connection may
 /// be that slow.
-const ONLY_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const ONLY_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection between nodes is closed if sent data is not acknowledged for this long. Linux includes the time in
 /// which the receiving process reads nothing, and a slow disk may delay an upload for seconds. Reports detect a dead
 /// machine sooner.
@@ -28,7 +29,7 @@ const NODE_KEEPALIVE: Duration = Duration::from_secs(2);
 /// The unanswered probes that close an idle connection. They take as long as [`NODE_TCP_TIMEOUT`].
 const NODE_KEEPALIVE_RETRIES: u32 = 4;
 /// The equivalent of [`NODE_TCP_TIMEOUT`] for users, who may be farther away.
-const USER_TCP_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const USER_SILENCE_LIMIT: Interval = Interval::new("peer_silence", Duration::from_secs(20));
 
 /// A connection pool.
 #[derive(Clone, Debug)]
@@ -103,7 +104,7 @@ impl Http {
 
 /// A pool that trusts one authority and presents no certificate.
 pub(crate) fn anonymous_pool(authority: &str) -> Result<reqwest::Client, Error> {
-    build(trust_authority(settings(USER_TCP_TIMEOUT), authority)?)
+    build(trust_authority(settings(USER_SILENCE_LIMIT.get()), authority)?)
 }
 
 fn trust_authority(builder: ClientBuilder, authority: &str) -> Result<ClientBuilder, Error> {
@@ -113,7 +114,7 @@ fn trust_authority(builder: ClientBuilder, authority: &str) -> Result<ClientBuil
 
 fn user_settings(endpoints: &[String]) -> ClientBuilder {
     let timeout = if endpoints.len() == 1 { ONLY_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
-    settings(USER_TCP_TIMEOUT).connect_timeout(timeout)
+    settings(USER_SILENCE_LIMIT.get()).connect_timeout(timeout)
 }
 
 /// A pool between nodes that presents a certificate.

@@ -52,6 +52,8 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.args(["--character-set-server=utf8mb4", "--max-connections=200"]);
     // MariaDB's maximum: large values that were stored in pieces must fit into one packet when a backup is restored.
     command.arg("--max-allowed-packet=1G");
+    // The reader of an export or of a tunnel may pause for an hour. The default is a minute.
+    command.arg("--net-write-timeout=3600");
     // Only the platform can turn the scheduler on, and applications may have events.
     command.arg("--event-scheduler=ON");
     // The slow log has the values of queries, so it stays with the data, where viewers cannot read it.

@@ -8,7 +8,7 @@ use pacemaker_client::{Client, Error, LogChunk, LogPosition};
 
 use super::Source;
 use super::screen::Screen;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
 
 /// The logs that are read at the same time.
@@ -96,6 +96,10 @@ pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lin
     for LogReader { source, has_output, failure, .. } in readers {
         let action = format!("read the log of instance {}", source.instance);
         match failure {
+            // A log is read in pieces, so the connection can also be lost between two requests.
+            Some(Error::Unreachable { .. }) if has_output => {
+                return Err(CommandError::broken_transfer(action, &connection.url));
+            }
             Some(error) if error.is_unreachable() => return Err(connection.failed(action)(error)),
             Some(error) => unreadable.push(connection.failed(action)(error)),
             None if has_output || lines == 0 => {}

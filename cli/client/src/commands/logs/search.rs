@@ -115,7 +115,8 @@ async fn print_once(
             }
             Some(Ok(_)) => {}
             Some(Err(_)) => {
-                let error = CommandError::new(code::UNREACHABLE, action, "the connection to the pacemaker broke off");
+                screen.flush()?;
+                let error = CommandError::broken_transfer(action, &connection.url);
                 return Err(error.next("repeat the search; `--since` continues at the last line's time"));
             }
             None => return screen.flush(),

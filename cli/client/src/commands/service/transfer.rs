@@ -4,7 +4,7 @@
 //! A dump for a MySQL is loaded next to the live database first (`common::api::imports`). Other SQL, such as a few
 //! statements that a person typed, runs in the live database.
 
-use std::io::{self, BufRead as _, Read as _, Write as _};
+use std::io::{self, BufRead as _, Read as _};
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use super::orders::make_temporary;
 use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
+use crate::terminal::data;
 use crate::terminal::suggestion::application_argument;
 
 /// The first bytes of gzip files.
@@ -93,7 +94,7 @@ pub(super) async fn export(connection: &Connection, target: &ServiceTarget) -> C
         }
     }
 
-    run_client(connection, target, ClientTask::Export).await
+    data::mark_if_incomplete(run_client(connection, target, ClientTask::Export).await)
 }
 
 /// Writes a pacemaker's response to standard output.
@@ -103,13 +104,12 @@ pub(crate) async fn write_out(
     action: &str,
 ) -> CommandResult {
     let mut content = pin!(content);
-    let mut output = io::stdout().lock();
     while let Some(chunk) = content.next().await {
-        let chunk = chunk.map_err(connection.failed(action))?;
-        output.write_all(&chunk).map_err(|error| {
-            let reason = format!("could not write the data: {error}");
-            CommandError::failed(action, reason)
-        })?;
+        let written = chunk.map_err(connection.failed(action)).and_then(|chunk| {
+            data::write(&chunk)
+                .map_err(|error| CommandError::failed(action, format!("could not write the data: {error}")))
+        });
+        data::mark_if_incomplete(written)?;
     }
     Ok(())
 }

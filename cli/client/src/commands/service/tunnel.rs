@@ -168,7 +168,7 @@ async fn run_command(
             }
         }
     }
-    Err("the connection to the node was lost".to_owned())
+    Err("the transfer broke off: the connection to the node was lost".to_owned())
 }
 
 fn command_result(end: &[u8], stderr: &[u8]) -> Result<(), String> {
