@@ -300,8 +300,8 @@ impl BackupRunner {
 
         let mut stored = self.store(due, bytes).await?;
         stored.restored_size = size.or(stored.restored_size);
-        stored.reading =
-            Some(BackupReadInfo { began: started, consistency: consistency.try_recv().unwrap_or_default() });
+        let consistency = consistency.try_recv().unwrap_or_default();
+        stored.reading = Some(BackupReadInfo { began: started, consistency, warnings: Vec::new() });
         Ok(stored)
     }
 }

@@ -1,4 +1,4 @@
-//! Details of a backup: its set, why it was made, and how consistent its files are.
+//! Details of a backup: its set, why it was made, and how it may differ from the data.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -53,5 +53,50 @@ impl FileConsistency {
                  other databases may not be."
             ),
         }
+    }
+}
+
+/// A way in which a backup differs from the data of its service.
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupWarning {
+    /// The file that is damaged or missing, if the warning is about a file. `.` stands for files that are not named.
+    pub file: Option<String>,
+    /// A sentence for users.
+    pub message: String,
+}
+
+impl BackupWarning {
+    /// The `file` of the warning which says that there are more bad files than a backup can name.
+    pub const OTHER_FILES: &str = ".";
+
+    /// A warning about the data of a database.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self { file: None, message: message.into() }
+    }
+
+    /// True if this warning is, or may be, about `file`.
+    pub fn may_concern(&self, file: &str) -> bool {
+        self.file.as_deref().is_some_and(|own| own == file || own == Self::OTHER_FILES)
+    }
+}
+
+/// What the client of a service tells the leader about a backup, in the last line of its standard error.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupReport {
+    /// The consistency of the files, for a directory.
+    pub consistency: Option<FileConsistency>,
+    /// How the backup differs from the data.
+    pub warnings: Vec<BackupWarning>,
+}
+
+impl BackupReport {
+    /// The longest report, as JSON. The leader keeps only the last 2,000 bytes of standard error.
+    pub const MAX_BYTES: usize = 1_900;
+
+    /// Reads a client's last line. Before protocol version 7, that line has only the consistency of the files.
+    pub fn parse(line: &str) -> Self {
+        serde_json::from_str(line)
+            .unwrap_or_else(|_| Self { consistency: serde_json::from_str(line).ok(), warnings: Vec::new() })
     }
 }

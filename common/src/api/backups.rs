@@ -11,7 +11,7 @@ use crate::id::{ApplicationId, ServiceName};
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
 
-pub use super::backup_details::{BackupReason, BackupSet, FileConsistency};
+pub use super::backup_details::{BackupReason, BackupReport, BackupSet, BackupWarning, FileConsistency};
 
 type Service = (ApplicationId, ServiceName);
 

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup_details::{BackupReason, BackupSet, FileConsistency};
+use super::backup_details::{BackupReason, BackupSet, BackupWarning, FileConsistency};
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
 use crate::id::{ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub};
 use crate::rights::UserRole;
@@ -265,6 +265,9 @@ pub struct BackupView {
     pub copy: Option<CopyView>,
     /// The consistency of its files, for a directory.
     pub consistency: Option<FileConsistency>,
+    /// The ways in which it differs from the data, such as a file that could not be read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<BackupWarning>,
     /// The set that it belongs to.
     pub set: Option<BackupSet>,
     /// The time of its data, if that differs from `at`.

@@ -198,6 +198,8 @@ features! {
         CrashingWorkers: "automatic rollbacks for a crashing worker",
         OptionalWarmth: "stopping the previous release at once",
         CronCommands: "following and aborting the command of a cron",
+        BackupWarnings: "the warnings of a backup",
+        RedisFunctions: "the functions of a Redis in its backups",
         BufferedUploads: "`buffer_uploads`",
     ],
 }

@@ -52,7 +52,10 @@ pub struct RecordBackup {
 impl LogCommand for RecordBackup {
     fn needs(&self) -> Option<Feature> {
         let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
-        Some(if self.reading.is_some() {
+        let has_warnings = self.reading.as_ref().is_some_and(|reading| !reading.warnings.is_empty());
+        Some(if has_warnings {
+            Feature::BackupWarnings
+        } else if self.reading.is_some() {
             Feature::DataJobs
         } else if is_next_to_live || self.restored_size.is_some() {
             Feature::ReplacedData

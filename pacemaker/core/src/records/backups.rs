@@ -5,7 +5,7 @@ pub mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::api::backups::{BackupReason, BackupSet, FileConsistency, TestRestore};
+use common::api::backups::{BackupReason, BackupSet, BackupWarning, FileConsistency, TestRestore};
 use common::api::services::{BackupPlan, BackupView, CopyView, EndedOrder};
 use common::assignment::PackageReference;
 use common::id::{ApplicationName, NodeId, PluginName, ServiceName, WorkspaceId};
@@ -93,6 +93,19 @@ impl Backups {
     pub fn last_good(&self) -> Option<u64> {
         self.proven.as_ref().map(|test| test.backup)
     }
+
+    /// The last backup from before a file was damaged or became unreadable.
+    pub fn last_sound(&self, file: &str) -> Option<&Backup> {
+        self.ordinary_backups().rfind(|backup| !backup.warnings().iter().any(|warning| warning.may_concern(file)))
+    }
+
+    /// The numbers of the backups that no limit may drop: the last one that passed a full test, and the last sound one
+    /// for each file that is bad in the newest backup.
+    pub fn irreplaceable(&self) -> BTreeSet<u64> {
+        let warnings = self.ordinary_backups().next_back().map(Backup::warnings).unwrap_or_default();
+        let sound = warnings.iter().filter_map(|warning| self.last_sound(warning.file.as_deref()?));
+        sound.map(|backup| backup.number).chain(self.last_good()).collect()
+    }
 }
 
 /// The data of a service at some time.
@@ -134,12 +147,15 @@ pub struct BackupReadInfo {
     pub began: Timestamp,
     /// The consistency of the files. Only set for the backup of a directory.
     pub consistency: Option<FileConsistency>,
+    /// The ways in which the backup differs from the data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<BackupWarning>,
 }
 
 impl BackupReadInfo {
     /// The record of data from this time, if no backup has read that data.
     pub fn dated(began: Timestamp) -> Box<Self> {
-        Box::new(Self { began, consistency: None })
+        Box::new(Self { began, consistency: None, warnings: Vec::new() })
     }
 }
 
@@ -147,6 +163,11 @@ impl Backup {
     /// The consistency of the backup's files, if it has any.
     pub fn consistency(&self) -> Option<&FileConsistency> {
         self.reading.as_ref()?.consistency.as_ref()
+    }
+
+    /// The ways in which the backup differs from the data.
+    pub fn warnings(&self) -> &[BackupWarning] {
+        self.reading.as_ref().map(|reading| reading.warnings.as_slice()).unwrap_or_default()
     }
 
     /// The time of its data. A large backup is complete much later.
@@ -193,6 +214,7 @@ impl Backup {
             occasion: self.occasion,
             set: self.set,
             consistency: self.consistency().cloned(),
+            warnings: self.warnings().to_vec(),
             copy: match (&self.copy, &self.place) {
                 (Some(name), BackupLocation::Beside { order, .. }) => {
                     Some(CopyView { name: name.clone(), order: *order })

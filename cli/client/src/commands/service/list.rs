@@ -210,10 +210,13 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
     lines.extend(service.missing.iter().map(|reason| format!("missing  {reason}")));
     lines.extend(service.job.map(|job| format!("job      {job} is working on it: `pm job follow {job}`")));
 
-    if let Some(backup) = service.backups.first()
-        && let Some(consistency) = &backup.consistency
-    {
-        lines.push(format!("files    Backup {}: {}", backup.number, printable(&consistency.describe())));
+    if let Some(backup) = service.backups.first() {
+        if let Some(consistency) = &backup.consistency {
+            lines.push(format!("files    Backup {}: {}", backup.number, printable(&consistency.describe())));
+        }
+        for warning in &backup.warnings {
+            lines.push(format!("warning  Backup {}: {}", backup.number, printable(&warning.message)));
+        }
     }
     if let Some(upgrade) = &service.upgraded {
         lines.push(format!("upgraded to {}", super::upgrade::describe(upgrade)));

@@ -180,12 +180,15 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
     };
 
     let consistency = backup.consistency.as_ref().map(|consistency| format!(" {}", printable(&consistency.describe())));
+    let warnings: Vec<String> =
+        backup.warnings.iter().map(|warning| format!("\nwarning: {}", printable(&warning.message))).collect();
     format!(
-        "Made backup {} of `{}` ({}).{}",
+        "Made backup {} of `{}` ({}).{}{}",
         backup.number,
         service.name,
         ByteSize(backup.size),
-        consistency.unwrap_or_default()
+        consistency.unwrap_or_default(),
+        warnings.concat()
     )
 }
 

@@ -70,16 +70,16 @@ pub(crate) fn backups_mut<'a>(
     Some(backups)
 }
 
-/// Drops the oldest backups. Scheduled backups never displace those that users requested. The last backup that
-/// passed a full test restore stays until another has passed, and so does the last backup whose files are all
-/// from the same moment.
+/// Drops the oldest backups. Scheduled backups never displace those that users requested. The
+/// [irreplaceable](Backups::irreplaceable) backups stay, and so does the last backup whose files are all from the same
+/// moment.
 pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
     let planned_limit = backups.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
     let requested_limit = planned_limit.max(BACKUPS_KEPT);
     let is_protected = backups.is_protected;
 
     let newest = backups.kept.iter().map(|backup| backup.at).max().unwrap_or_default();
-    let last_good = backups.last_good();
+    let irreplaceable = backups.irreplaceable();
     let last_frozen = backups
         .ordinary_backups()
         .rfind(|backup| matches!(backup.consistency(), Some(FileConsistency::Frozen(_))))
@@ -102,7 +102,7 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
             return true;
         }
         if backup.requested_by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection) {
-            return newest.since(backup.at) <= PROTECTED_PERIOD || last_good == Some(backup.number);
+            return newest.since(backup.at) <= PROTECTED_PERIOD || irreplaceable.contains(&backup.number);
         }
         if let Some(occasion) = backup.occasion
             && first_final != Some(backup.number)
@@ -123,7 +123,7 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
             (&mut planned_count, planned_limit)
         };
         *count = u32::saturating_add(*count, 1);
-        *count <= limit || [last_good, last_frozen].contains(&Some(backup.number))
+        *count <= limit || irreplaceable.contains(&backup.number) || last_frozen == Some(backup.number)
     });
     backups.kept.reverse();
 }

@@ -1,6 +1,6 @@
 //! Backups, restores and moves as jobs: what they wait for, and what an abort or a lost machine leaves.
 
-use common::api::backups::FileConsistency;
+use common::api::backups::{BackupWarning, FileConsistency};
 use common::application::ServiceSpec;
 use common::id::{JobId, NodeId, ServiceName};
 use common::job::JobState;
@@ -13,6 +13,7 @@ use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
+use pacemaker_views::data::backups::failing::problems_of_backups;
 use pacemaker_views::data::obstacles;
 use pacemaker_views::routes::table;
 
@@ -178,21 +179,49 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
 
+/// Makes a backup of `db` whose client reports this.
+fn back_up_with(world: &mut World, consistency: FileConsistency, warnings: Vec<BackupWarning>) {
+    order_task(world, BackupTask::Make);
+    let stored = Ok(Some((world.upload("backup"), BackupLocation::Pacemakers)));
+    let reading = Some(BackupReadInfo { began: world.now, consistency: Some(consistency), warnings });
+    let record = RecordBackup { reading, ..RecordBackup::of(&backups::pending_orders(&world.state)[0], stored) };
+    world.apply(&Command::RecordBackup(record)).unwrap();
+}
+
+#[test]
+fn last_backup_in_which_a_file_was_sound_stays_until_the_file_is_repaired() {
+    let (mut world, _) = backed_up();
+    let back_up = |world: &mut World, bad_files: &[&str]| {
+        let warn = |file: &&str| BackupWarning { file: Some((*file).to_owned()), message: format!("`{file}` is bad.") };
+        back_up_with(world, FileConsistency::Frozen(Span(5)), bad_files.iter().map(warn).collect());
+    };
+    let oldest = |world: &World| {
+        let kept = &copies::backups_of(&world.state, SHOP, &name()).unwrap().kept;
+        [kept[0].number, kept[1].number]
+    };
+
+    back_up(&mut world, &[]);
+    back_up(&mut world, &["upload.db"]);
+    back_up(&mut world, &["upload.db"]);
+    for _ in 0..9 {
+        back_up(&mut world, &["upload.db", "site.db"]);
+    }
+
+    assert_eq!(oldest(&world), [2, 4]);
+    let problems = problems_of_backups(&world.state, world.now).join("\n");
+    assert!(problems.contains("`site.db` is bad. Backup 4 is from before that, and is kept."), "{problems}");
+
+    back_up(&mut world, &[]);
+    assert_eq!(oldest(&world), [8, 9]);
+}
+
 #[test]
 fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
     let (mut world, _) = backed_up();
     let live = std::iter::repeat_n(FileConsistency::Live("the disk is full".to_owned()), 9);
 
     for consistency in [FileConsistency::Frozen(Span(5))].into_iter().chain(live) {
-        order_task(&mut world, BackupTask::Make);
-        let stored = Ok(Some((world.upload("backup"), BackupLocation::Pacemakers)));
-        let reading = Some(BackupReadInfo { began: world.now, consistency: Some(consistency) });
-        world
-            .apply(&Command::RecordBackup(RecordBackup {
-                reading,
-                ..RecordBackup::of(&backups::pending_orders(&world.state)[0], stored)
-            }))
-            .unwrap();
+        back_up_with(&mut world, consistency, Vec::new());
     }
 
     assert_eq!(copies::backups_of(&world.state, SHOP, &name()).unwrap().kept[0].number, 2);

@@ -54,6 +54,7 @@ pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
             .chain(problems_of_archives(application, now))
             .chain(unproven_backups(state, application, now))
             .chain(inconsistent_volumes(application))
+            .chain(bad_files(application))
             .map(|problem| format!("{}: {problem}", application.name))
     });
 
@@ -102,6 +103,23 @@ fn inconsistent_volumes(application: &Application) -> Option<String> {
     let last = backups.ordinary_backups().next_back()?;
     let live = last.consistency().filter(|consistency| matches!(consistency, FileConsistency::Live(_)))?;
     Some(format!("Backup {} of `{service}` may be unusable. {}", last.number, live.describe()))
+}
+
+/// The files that are damaged or missing in the last backup of each service.
+fn bad_files(application: &Application) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (service, backups) in &application.backups {
+        let Some(last) = backups.ordinary_backups().next_back() else { continue };
+        for warning in last.warnings() {
+            let Some(file) = &warning.file else { continue };
+            let mut problem = format!("Backup {} of `{service}` has a warning. {}", last.number, warning.message);
+            if let Some(sound) = backups.last_sound(file) {
+                problem += &format!(" Backup {} is from before that, and is kept.", sound.number);
+            }
+            problems.push(problem);
+        }
+    }
+    problems
 }
 
 /// When and why the last backup or its test failed; or, if a backup is overdue, when the last backup was made.

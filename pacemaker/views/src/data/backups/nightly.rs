@@ -129,8 +129,8 @@ pub fn nightly_usage(state: &State, id: ApplicationId, service: &ServiceName) ->
 pub fn surplus_backups(state: &State, mut bytes: u64) -> Vec<DeleteBackup> {
     let mut older = Vec::new();
     for (application, service, backups) in all_backups(state).filter(|(.., backups)| !backups.is_protected) {
-        let others =
-            nightly_schedule(backups).rev().skip(1).filter(|backup| backups.last_good() != Some(backup.number));
+        let irreplaceable = backups.irreplaceable();
+        let others = nightly_schedule(backups).rev().skip(1).filter(|backup| !irreplaceable.contains(&backup.number));
         older.extend(others.map(|backup| (backup, application.id, service)));
     }
     older.sort_by_key(|(backup, ..)| backup.at);
