@@ -34,12 +34,17 @@ pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The region for stores that have none.
 const DEFAULT_REGION: &str = "us-east-1";
+/// The codes with which S3 refuses a key. Its status 403 also has other causes, such as a wrong clock.
+const KEY_REFUSALS: [&str; 5] =
+    ["InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied", "ExpiredToken", "InvalidToken"];
 
 /// An open bucket.
 #[derive(Debug)]
 pub(crate) struct BucketStore {
     bucket: AmazonS3,
     prefix: Path,
+    /// The command that gives the cluster another key for this bucket. None outside a cluster.
+    rekey_command: Option<String>,
 }
 
 impl BucketStore {
@@ -53,7 +58,7 @@ impl BucketStore {
             access_key: bucket.access_key.clone(),
             secret: Secret::new(secret),
         };
-        Self::connect(&access, timeout)
+        Ok(Self { rekey_command: Some(rekey_command(bucket)), ..Self::connect(&access, timeout)? })
     }
 
     /// Like `open`, for a bucket whose secret key is not sealed.
@@ -80,8 +85,21 @@ impl BucketStore {
             options = options.with_allow_http(is_plain);
         }
 
-        let bucket = builder.with_client_options(options).build().map_err(io_error)?;
-        Ok(Self { bucket, prefix: Path::from(prefix) })
+        let bucket = builder.with_client_options(options).build().map_err(|error| io_error(&error))?;
+        Ok(Self { bucket, prefix: Path::from(prefix), rekey_command: None })
+    }
+
+    /// Converts the error of a request. A refused key gets a short message with its remedy.
+    fn io_error(&self, error: &object_store::Error) -> io::Error {
+        let Some(code) = refusal_code(error) else {
+            return io_error(error);
+        };
+
+        let advice = match &self.rekey_command {
+            Some(command) => format!("set another with {command}"),
+            None => "check its name, its secret and its rights".to_owned(),
+        };
+        io::Error::other(format!("the bucket has refused the access key ({code}): {advice}"))
     }
 
     fn object_path(&self, key: &str) -> Path {
@@ -91,16 +109,16 @@ impl BucketStore {
     /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
     pub(crate) async fn probe(&self) -> io::Result<bool> {
         let path = self.object_path("paasmaker-was-here");
-        self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
+        self.bucket.put(&path, "?".into()).await.map_err(|error| self.io_error(&error))?;
         // Cloudflare's R2 has no versions, but names a version in its response to a write. So ask a read.
-        let metadata = self.bucket.get(&path).await.map_err(io_error)?.meta;
-        self.bucket.delete(&path).await.map_err(io_error)?;
+        let metadata = self.bucket.get(&path).await.map_err(|error| self.io_error(&error))?.meta;
+        self.bucket.delete(&path).await.map_err(|error| self.io_error(&error))?;
         Ok(metadata.version.is_some_and(|version| version != "null"))
     }
 
     /// Creates or replaces a small object.
     pub(crate) async fn put_text(&self, key: &str, text: String) -> io::Result<()> {
-        self.bucket.put(&self.object_path(key), text.into()).await.map(drop).map_err(io_error)
+        self.bucket.put(&self.object_path(key), text.into()).await.map(drop).map_err(|error| self.io_error(&error))
     }
 
     /// A small object; none if it does not exist. If the key may not list the bucket, a missing object is "denied".
@@ -108,7 +126,9 @@ impl BucketStore {
         use object_store::Error::{NotFound, PermissionDenied};
         let bytes = match self.bucket.get(&self.object_path(key)).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
-            response => response.map_err(io_error)?.bytes().await.map_err(io_error)?,
+            response => {
+                response.map_err(|error| self.io_error(&error))?.bytes().await.map_err(|error| self.io_error(&error))?
+            }
         };
         Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
     }
@@ -119,7 +139,7 @@ impl BucketStore {
         key: &str,
         mut bytes: impl Stream<Item = io::Result<Bytes>> + Unpin,
     ) -> io::Result<PackageReference> {
-        let upload = self.bucket.put_multipart(&self.object_path(key)).await.map_err(io_error)?;
+        let upload = self.bucket.put_multipart(&self.object_path(key)).await.map_err(|error| self.io_error(&error))?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
 
         let mut hasher = Hasher::default();
@@ -130,7 +150,7 @@ impl BucketStore {
                     hasher.update(&chunk);
                     size += chunk.len() as u64;
                     upload.put(chunk);
-                    upload.wait_for_capacity(PARTS_AT_ONCE).await.map_err(io_error)
+                    upload.wait_for_capacity(PARTS_AT_ONCE).await.map_err(|error| self.io_error(&error))
                 }
                 Err(error) => Err(error),
             };
@@ -146,7 +166,7 @@ impl BucketStore {
             }
         }
 
-        upload.finish().await.map_err(io_error)?;
+        upload.finish().await.map_err(|error| self.io_error(&error))?;
         let digest = hasher.finish();
         Ok(PackageReference { digest, size })
     }
@@ -182,7 +202,7 @@ impl BucketStore {
         for key in keys {
             match self.bucket.delete(&self.object_path(key)).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(io_error(error)),
+                Err(error) => return Err(self.io_error(&error)),
             }
         }
         Ok(())
@@ -195,14 +215,14 @@ impl BucketStore {
         match self.bucket.head(&self.object_path(key)).await {
             Ok(metadata) => Ok(Some(time_of(&metadata))),
             Err(NotFound { .. } | PermissionDenied { .. }) => Ok(None),
-            Err(error) => Err(io_error(error)),
+            Err(error) => Err(self.io_error(&error)),
         }
     }
 
     /// The bytes of an object, unchecked.
     pub(crate) async fn bytes(&self, key: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let response = self.bucket.get(&self.object_path(key)).await.map_err(io_error)?;
-        Ok(response.into_stream().map_err(io_error).boxed())
+        let response = self.bucket.get(&self.object_path(key)).await.map_err(|error| self.io_error(&error))?;
+        Ok(response.into_stream().map_err(|error| io_error(&error)).boxed())
     }
 
     /// The cluster's objects that are not among the known keys. `known_keys` is called after the listing, because a
@@ -221,7 +241,7 @@ impl BucketStore {
     /// The objects below a folder.
     pub(super) async fn list(&self, folder: &str) -> io::Result<Vec<UnknownBackup>> {
         let listing = self.bucket.list(Some(&self.object_path(folder)));
-        let objects: Vec<_> = listing.try_collect().await.map_err(io_error)?;
+        let objects: Vec<_> = listing.try_collect().await.map_err(|error| self.io_error(&error))?;
 
         let views = objects.iter().filter_map(|object| {
             let key = object.location.prefix_match(&self.prefix)?;
@@ -246,12 +266,77 @@ fn time_of(object: &ObjectMeta) -> Timestamp {
     Timestamp(u64::try_from(written).unwrap_or_default())
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the signature that `map_err` needs")]
-fn io_error(error: object_store::Error) -> io::Error {
+fn rekey_command(bucket: &Bucket) -> String {
+    let url = &bucket.url;
+    let endpoint = bucket.endpoint.as_ref().map(|endpoint| format!(" --endpoint {endpoint}")).unwrap_or_default();
+    let region = bucket.region.as_ref().map(|region| format!(" --region {region}")).unwrap_or_default();
+    let option = endpoint + &region;
+    format!("`pm cluster bucket {url}{option} --access-key NAME`")
+}
+
+/// The code of a response that refuses the access key. The library has the response only in its message.
+fn refusal_code(error: &object_store::Error) -> Option<&'static str> {
+    let message = error.to_string();
+    let is_denied =
+        matches!(error, object_store::Error::PermissionDenied { .. } | object_store::Error::Unauthenticated { .. });
+    if is_denied && !message.contains("<Code>") {
+        return Some("access denied");
+    }
+
+    KEY_REFUSALS.into_iter().find(|code| message.contains(&format!("<Code>{code}</Code>")))
+}
+
+fn io_error(error: &object_store::Error) -> io::Error {
     let kind = match error {
         object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
         _ => io::ErrorKind::Other,
     };
     // The library's message already includes the causes.
     io::Error::new(kind, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use pacemaker_core::records::settings::Sealed;
+
+    use super::*;
+
+    fn message_for(code: &str) -> String {
+        let bucket = Bucket {
+            url: "s3://backups/cluster".to_owned(),
+            endpoint: Some("https://s3.example.com".to_owned()),
+            region: None,
+            access_key: "key".to_owned(),
+            secret: Sealed(String::new()),
+            keeps_versions: false,
+        };
+        let store = BucketStore {
+            bucket: AmazonS3Builder::new()
+                .with_bucket_name("backups")
+                .with_access_key_id("key")
+                .with_secret_access_key("secret")
+                .build()
+                .unwrap(),
+            prefix: Path::default(),
+            rekey_command: Some(rekey_command(&bucket)),
+        };
+
+        let source = format!("Error performing POST: 403 Forbidden: <Error><Code>{code}</Code></Error>").into();
+        store.io_error(&object_store::Error::PermissionDenied { path: "1.gz".to_owned(), source }).to_string()
+    }
+
+    /// F15
+    #[test]
+    fn refused_key_names_the_command_that_sets_another() {
+        assert_eq!(
+            message_for("InvalidAccessKeyId"),
+            "the bucket has refused the access key (InvalidAccessKeyId): set another with \
+             `pm cluster bucket s3://backups/cluster --endpoint https://s3.example.com --access-key NAME`"
+        );
+    }
+
+    #[test]
+    fn wrong_clock_is_not_blamed_on_the_key() {
+        assert!(!message_for("RequestTimeTooSkewed").contains("access key"));
+    }
 }
