@@ -96,6 +96,9 @@ pub struct DatabaseActivity {
     /// The largest tables of a PostgreSQL database.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<TableUsage>,
+    /// True for MySQL and MariaDB, where another statement ends a session.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_mysql: bool,
 }
 
 impl DatabaseActivity {
@@ -105,7 +108,12 @@ impl DatabaseActivity {
         let blocker = sessions().find(|session| {
             session.blocked_by.is_empty() && sessions().any(|other| other.blocked_by.contains(&session.process))
         })?;
-        Some(format!("SELECT pg_terminate_backend({});", blocker.process))
+        let process = blocker.process;
+        Some(if self.is_mysql {
+            format!("KILL {process};")
+        } else {
+            format!("SELECT pg_terminate_backend({process});")
+        })
     }
 
     /// The facts that may explain slow requests: first the present, then the statistics.
@@ -119,7 +127,9 @@ impl DatabaseActivity {
         }
 
         for session in &self.slow {
-            lines.push(format!("{}: {}", session.describe(), session.query));
+            // MySQL does not remember the last query of an idle session.
+            let separator = if session.query.is_empty() { "" } else { ": " };
+            lines.push(format!("{}{separator}{}", session.describe(), session.query));
         }
 
         let mut scanned_tables = Vec::from_iter(&self.tables);

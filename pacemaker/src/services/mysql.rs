@@ -1,5 +1,6 @@
 //! `paasmaker.service.mysql`: a database and its user on a MySQL or MariaDB server.
 
+mod activity;
 mod beside;
 mod definitions;
 mod routines;
@@ -7,9 +8,8 @@ mod routines;
 use std::io;
 
 use async_trait::async_trait;
-use common::api::standby::{DatabaseActivity, QueryCost};
+use common::api::standby::DatabaseActivity;
 use common::manifest::service;
-use common::time::Span;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use mysql_async::prelude::Queryable as _;
@@ -18,14 +18,7 @@ use mysql_async::{Conn, OptsBuilder};
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
 use super::transfer::Content;
-use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, abbreviate, await_greeting};
-
-/// A query for the connections to a database, and the server's limit.
-const CONNECTIONS_QUERY: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
-
-/// A query for the five highest [`QueryCost`]s in the slow log of a managed server.
-const COSTS_QUERY: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
-    FROM mysql.slow_log WHERE db = ? GROUP BY 1 ORDER BY 3 DESC LIMIT 5";
+use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, await_greeting};
 
 /// The server's error code for a `KILL` of a session that has already ended.
 const UNKNOWN_THREAD: u16 = 1094;
@@ -125,28 +118,7 @@ impl Provider for Mysql {
     }
 
     async fn activity(&self, request: ServiceRequest) -> io::Result<DatabaseActivity> {
-        let account = Account::for_request(&request)?;
-        let mut connection = connect(&request).await?;
-
-        let (connections, limit): (u64, u64) =
-            connection.exec_first(CONNECTIONS_QUERY, (&account.name,)).await.map_err(io_error)?.unwrap_or_default();
-        let mut rows: Vec<(Vec<u8>, u64, u64)> = Vec::new();
-        if request.is_managed {
-            rows = connection.exec(COSTS_QUERY, (&account.name,)).await.map_err(io_error)?;
-        }
-        connection.disconnect().await.map_err(io_error)?;
-
-        let queries = rows.into_iter().map(|(text, calls, total)| QueryCost {
-            query: abbreviate(&String::from_utf8_lossy(&text)),
-            calls,
-            total: Span(total),
-        });
-        Ok(DatabaseActivity {
-            connections,
-            connections_max: account.connections.map_or(limit, u64::from),
-            queries: queries.collect(),
-            ..DatabaseActivity::default()
-        })
+        activity::read(&request).await
     }
 
     async fn prepare(&self, request: ServiceRequest, number: u64, _: &str) -> io::Result<Option<String>> {

@@ -1,7 +1,8 @@
 //! Finding out why a database is slow.
 
 use anyhow::{Context as _, Result, bail};
-use futures_util::future::join;
+use futures_util::FutureExt as _;
+use futures_util::future::{join, try_join};
 use integration::{DevProcess, PmOutput, eventually};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -76,6 +77,44 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
     assert!(!log.contains("ada@example.com"), "{log}");
     assert!(!for_viewer.contains("orders"), "{for_viewer}");
     assert!(!dump.stdout.contains("pg_stat_statements"));
+    dev.mark_passed();
+    Ok(())
+}
+
+/// F17
+#[tokio::test]
+async fn why_leads_to_the_locks_of_mysql_and_leaves_out_backups() -> Result<()> {
+    require(&[need::MARIADB]);
+    let dev = DevProcess::start_isolated().await?;
+    deploy(&dev, &application("shop", MYSQL, "true")?).await?;
+    let url = database_url(&dev).await?;
+    query(&url, "CREATE TABLE orders (id int PRIMARY KEY) SELECT 1 AS id").await.context("the table is created")?;
+    let as_in_backups = "SELECT /*!40001 SQL_NO_CACHE */ SLEEP(1.1) AS dumped FROM orders";
+    query(&url, as_in_backups).await.context("the table is read")?;
+
+    for lock in ["BEGIN; UPDATE orders SET id = id", "LOCK TABLES orders WRITE"] {
+        let statements = format!("{lock}; DO SLEEP(600)");
+        let sessions = join(query(&url, &statements), query(&url, &statements));
+        let observe = Box::pin(async {
+            // Killing the first session lets the second one take the lock.
+            let why = output_with(&dev, WHY, &["waited for a lock of process", "`KILL "]).await?;
+            let remedy = why.split('`').find(|part| part.starts_with("KILL ")).context("it names a statement")?;
+            query(&url, remedy).await.context("the statement runs")?;
+
+            let sleeper = "SELECT id FROM information_schema.processlist WHERE info = 'DO SLEEP(600)'";
+            let second = eventually("the second session has the lock", || async {
+                let id = query(&url, sleeper).await?.trim().to_owned();
+                (!id.is_empty() && remedy != format!("KILL {id};")).then_some(id)
+            })
+            .await?;
+            query(&url, &format!("KILL {second}")).await.context("the second session ends")?;
+            anyhow::Ok(why)
+        });
+
+        let (_, why) = try_join(sessions.map(anyhow::Ok), observe).await?;
+
+        assert!(!why.contains("dumped"), "{why}");
+    }
     dev.mark_passed();
     Ok(())
 }

@@ -37,10 +37,11 @@ const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL 
 /// A query for whether the server records statistics. Asking for them in vain would add an error to its log.
 const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
 
-/// A query for the five highest [`QueryCost`]s, without the platform's own queries.
+/// A query for the five highest [`QueryCost`]s, without the platform's own queries. An import calls its temporary
+/// functions as the application.
 const COSTS_QUERY: &str = "SELECT left(min(query), 100000), sum(calls)::bigint, sum(total_exec_time)::bigint \
     FROM statistics.pg_stat_statements JOIN pg_database d ON d.oid = dbid \
-    WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user \
+    WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user AND strpos(query, 'pg_temp.pm_') = 0 \
     GROUP BY queryid HAVING sum(total_exec_time) >= 10 ORDER BY 3 DESC LIMIT 5";
 
 /// A query for the five largest [`TableUsage`]s. Measuring a locked table would wait, so its size is estimated. Scans
@@ -77,6 +78,7 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
         // Statistics are optional.
         queries: queries.unwrap_or_default(),
         tables: tables.unwrap_or_default(),
+        is_mysql: false,
     })
 }
 

@@ -1,7 +1,8 @@
-//! Cuts the statements in PostgreSQL's log at their first value.
+//! Cuts the statements in PostgreSQL's log at their first value, and drops repeated messages about the same wait.
 //!
 //! Viewers may read logs but not data, and many drivers put parameters into the text of a statement.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, PipeWriter, Read as _, Write};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
@@ -13,6 +14,11 @@ const LABELS: [&str; 5] = [" ms  ", "STATEMENT:  ", "SQL statement ", " prepare:
 const LINE_MAX_BYTES: u64 = 16 << 10;
 /// The wait for the last lines of a server, which say why it has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The labels of the lines that add to the message before them.
+const DETAIL_LABELS: [&str; 4] = ["DETAIL:  ", "CONTEXT:  ", "STATEMENT:  ", "QUERY:  "];
+/// The most waits that are remembered: more than a server has connections.
+const WAITS_MAX: usize = 1_000;
 
 /// A thread that copies a log to standard error. Its channel closes when the log ends.
 #[derive(Debug)]
@@ -35,9 +41,59 @@ impl Drop for LogFilter {
     }
 }
 
+/// The lock that each process was last reported to wait for.
+///
+/// A session checks every second whether its client is still there, and PostgreSQL then reports its wait again.
+#[derive(Default)]
+struct LockWaits {
+    waits: BTreeMap<String, LockWait>,
+    is_in_repetition: bool,
+}
+
+struct LockWait {
+    lock: String,
+    seconds: u64,
+}
+
+impl LockWaits {
+    /// True for the lines of a message that repeats a wait.
+    fn is_repetition(&mut self, line: &str) -> bool {
+        let is_detail = line.starts_with('\t') || DETAIL_LABELS.iter().any(|label| line.contains(label));
+        if !is_detail {
+            self.is_in_repetition = parse_wait(line).is_some_and(|(process, wait)| self.record(process, wait));
+        }
+        self.is_in_repetition
+    }
+
+    /// Returns true if the process was already in this wait.
+    fn record(&mut self, process: &str, wait: LockWait) -> bool {
+        // The first report of a wait comes after a second.
+        let earlier = self.waits.get(process);
+        let has_continued = earlier
+            .is_some_and(|earlier| earlier.lock == wait.lock && earlier.seconds <= wait.seconds && wait.seconds > 1);
+
+        if self.waits.len() >= WAITS_MAX {
+            self.waits.clear();
+        }
+        self.waits.insert(process.to_owned(), wait);
+        has_continued
+    }
+}
+
+/// Reads `LOG:  process 7 still waiting for ShareLock on transaction 9 after 1000.1 ms`.
+fn parse_wait(line: &str) -> Option<(&str, LockWait)> {
+    let (_, message) = line.split_once("LOG:  process ")?;
+    let (process, rest) = message.split_once(" still waiting for ")?;
+    let (lock, duration) = rest.rsplit_once(" after ")?;
+    let (milliseconds, _) = duration.split_once('.')?;
+    let seconds = milliseconds.parse::<u64>().ok()? / 1_000;
+    Some((process, LockWait { lock: lock.to_owned(), seconds }))
+}
+
 fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
     let mut is_statement = false;
     let mut is_cut = false;
+    let mut waits = LockWaits::default();
     loop {
         let mut bytes = Vec::new();
         (&mut log).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes)?;
@@ -60,6 +116,10 @@ fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
         let end = start.and_then(|start| Some(start + first_value(&line[start..])?));
         is_statement = start.is_some();
         is_cut = end.is_some() || is_long;
+
+        if waits.is_repetition(&line) {
+            continue;
+        }
 
         let kept_text = line[..end.unwrap_or(line.len())].trim_end_matches('\n');
         let text = format!("{kept_text}{}\n", if is_cut { "…" } else { "" });
@@ -102,6 +162,23 @@ mod tests {
                 assert_eq!(filtered(&log(statement)), log(expected));
             }
         }
+    }
+
+    /// F17
+    #[test]
+    fn wait_for_a_lock_is_logged_once() {
+        let wait = |process: u32, milliseconds: u32| {
+            format!(
+                "[{process}] LOG:  process {process} still waiting for ShareLock on transaction 9 after \
+                 {milliseconds}.1 ms\n[{process}] DETAIL:  Process holding the lock: 5.\n\
+                 [{process}] STATEMENT:  UPDATE orders\n\tSET total = total\n"
+            )
+        };
+        let end = "[7] LOG:  process 7 acquired ShareLock on transaction 9 after 3100.2 ms\n[7] STATEMENT:  UPDATE\n";
+
+        let log = [wait(7, 1_000), wait(7, 2_001), wait(8, 1_000), wait(7, 3_002), end.to_owned(), wait(7, 1_000)];
+
+        assert_eq!(filtered(&log.concat()), [wait(7, 1_000), wait(8, 1_000), end.to_owned(), wait(7, 1_000)].concat());
     }
 
     #[test]

@@ -1,0 +1,163 @@
+//! MySQL and MariaDB: reads the connections, slow queries and locks of a database.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use common::api::standby::{DatabaseActivity, QueryCost, SlowSession};
+use common::time::Span;
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable as _;
+
+use super::{connect, io_error};
+use crate::services::account::Account;
+use crate::services::{ServiceRequest, abbreviate};
+
+/// The most sessions that are shown, as for PostgreSQL.
+const SESSIONS_MAX: usize = 10;
+
+/// A query for the connections to a database, and the server's limit.
+const CONNECTIONS_QUERY: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
+
+/// A query for the five highest [`QueryCost`]s in the slow log of a managed server, without the platform's own queries.
+/// A backup runs as the application, but marks its queries with `SQL_NO_CACHE` in a comment.
+const COSTS_QUERY: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), \
+        CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
+    FROM mysql.slow_log WHERE db = ? AND LOCATE('40001 SQL_NO_CACHE', sql_text) = 0 \
+        AND SUBSTRING_INDEX(user_host, '[', 1) <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) \
+    GROUP BY 1 ORDER BY 3 DESC LIMIT 5";
+
+/// A query for the fields of each [`Session`] of a database that has been busy or in a transaction for a second. An
+/// idle session without a transaction is included too, because it may hold the locks of `LOCK TABLES`.
+const SESSIONS_QUERY: &str = "SELECT p.id, p.time, p.command = 'Sleep', t.trx_id IS NOT NULL, \
+        COALESCE(p.state, '') = 'Waiting for table metadata lock', LEFT(COALESCE(p.info, ''), 10000) \
+    FROM information_schema.processlist p LEFT JOIN information_schema.innodb_trx t ON t.trx_mysql_thread_id = p.id \
+    WHERE p.db = ? AND (p.time >= 1 OR t.trx_started < NOW() - INTERVAL 1 SECOND) ORDER BY p.time DESC";
+
+/// A query for the sessions that wait for rows, each with a session that has locked them. MySQL 8 lacks this table.
+const ROW_WAITS_QUERY: &str = "SELECT waiting.trx_mysql_thread_id, holding.trx_mysql_thread_id \
+    FROM information_schema.innodb_lock_waits \
+    JOIN information_schema.innodb_trx waiting ON waiting.trx_id = requesting_trx_id \
+    JOIN information_schema.innodb_trx holding ON holding.trx_id = blocking_trx_id";
+
+/// Loads MariaDB's own plugin that shows who has locked a table.
+const INSTALL_LOCK_INFO: &str = "INSTALL SONAME 'metadata_lock_info'";
+
+/// A query for the sessions that have locked a table of a database, each with the name of that table.
+const TABLE_LOCKS_QUERY: &str = "SELECT thread_id, table_name FROM information_schema.metadata_lock_info \
+    WHERE table_schema = ? AND table_name <> ''";
+
+struct Session {
+    id: u64,
+    seconds: u64,
+    is_idle: bool,
+    has_transaction: bool,
+    waits_for_table: bool,
+    query: String,
+}
+
+/// The session that waits, and the session that it waits for.
+type LockWait = (u64, u64);
+
+pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivity> {
+    let account = Account::for_request(request)?;
+    let name = &account.name;
+    let mut connection = connect(request).await?;
+
+    let (connections, limit): (u64, u64) =
+        connection.exec_first(CONNECTIONS_QUERY, (name,)).await.map_err(io_error)?.unwrap_or_default();
+    let sessions = ok_or_log(read_sessions(&mut connection, name).await);
+    let mut waits: Vec<LockWait> = ok_or_log(connection.query(ROW_WAITS_QUERY).await);
+
+    // The platform installs nothing on an offered server.
+    let mut costs: Vec<(Vec<u8>, u64, u64)> = Vec::new();
+    if request.is_managed {
+        costs = connection.exec(COSTS_QUERY, (name,)).await.map_err(io_error)?;
+        waits.extend(ok_or_log(read_table_waits(&mut connection, name, &sessions).await));
+    }
+    connection.disconnect().await.map_err(io_error)?;
+
+    let queries = costs.into_iter().map(|(text, calls, total)| QueryCost {
+        query: abbreviate(&String::from_utf8_lossy(&text)),
+        calls,
+        total: Span(total),
+    });
+    Ok(DatabaseActivity {
+        connections,
+        connections_max: account.connections.map_or(limit, u64::from),
+        slow: slow_sessions(&sessions, &waits),
+        queries: queries.collect(),
+        is_mysql: true,
+        ..DatabaseActivity::default()
+    })
+}
+
+async fn read_sessions(connection: &mut Conn, database: &str) -> mysql_async::Result<Vec<Session>> {
+    let rows: Vec<(u64, i64, bool, bool, bool, Vec<u8>)> = connection.exec(SESSIONS_QUERY, (database,)).await?;
+
+    let sessions = rows.into_iter().map(|(id, seconds, is_idle, has_transaction, waits_for_table, query)| Session {
+        id,
+        seconds: u64::try_from(seconds).unwrap_or(0),
+        is_idle,
+        has_transaction,
+        waits_for_table,
+        query: String::from_utf8_lossy(&query).into_owned(),
+    });
+    Ok(sessions.collect())
+}
+
+/// MariaDB lists only the locks that are held. So a session counts as waiting for the tables that its query names.
+async fn read_table_waits(
+    connection: &mut Conn,
+    database: &str,
+    sessions: &[Session],
+) -> mysql_async::Result<Vec<LockWait>> {
+    if !sessions.iter().any(|session| session.waits_for_table) {
+        return Ok(Vec::new());
+    }
+
+    connection.query_drop(INSTALL_LOCK_INFO).await?;
+    let mut locks: Vec<(u64, String)> = connection.exec(TABLE_LOCKS_QUERY, (database,)).await?;
+    locks.retain(|(holder, _)| sessions.iter().any(|session| session.id == *holder && !session.waits_for_table));
+
+    let mut waits = Vec::new();
+    for session in sessions.iter().filter(|session| session.waits_for_table) {
+        let blocking = locks.iter().filter(|(_, table)| names_table(&session.query, table));
+        waits.extend(blocking.map(|(holder, _)| (session.id, *holder)));
+    }
+    Ok(waits)
+}
+
+fn names_table(query: &str, table: &str) -> bool {
+    let is_separator = |character: char| !character.is_alphanumeric() && character != '_';
+    query.contains(&format!("`{table}`")) || query.split(is_separator).any(|word| word == table)
+}
+
+/// The oldest sessions that run a query, are idle in a transaction, or block another session.
+fn slow_sessions(sessions: &[Session], waits: &[LockWait]) -> Vec<SlowSession> {
+    let is_slow = |session: &&Session| {
+        let is_blocking = waits.iter().any(|(_, holder)| *holder == session.id);
+        let is_at_work = !session.is_idle || session.has_transaction;
+        is_blocking || (is_at_work && session.seconds >= 1)
+    };
+
+    let slow = sessions.iter().filter(is_slow).filter_map(|session| {
+        let blockers: BTreeSet<i32> = waits
+            .iter()
+            .filter(|(waiter, _)| *waiter == session.id)
+            .filter_map(|(_, holder)| i32::try_from(*holder).ok())
+            .collect();
+        Some(SlowSession {
+            process: i32::try_from(session.id).ok()?,
+            duration: Span::seconds(session.seconds),
+            is_idle: session.is_idle,
+            blocked_by: blockers.into_iter().collect(),
+            query: abbreviate(&session.query),
+        })
+    });
+    slow.take(SESSIONS_MAX).collect()
+}
+
+/// Sessions and locks are optional: an offered server may lack their tables, or hide them.
+fn ok_or_log<T>(result: mysql_async::Result<Vec<T>>) -> Vec<T> {
+    result.inspect_err(|error| tracing::debug!(%error, "could not read a database's sessions")).unwrap_or_default()
+}
