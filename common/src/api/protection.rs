@@ -10,6 +10,7 @@ use super::comparison::Difference;
 use super::sessions::LogInRequest;
 use super::{Access, Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{ApplicationId, ServiceName, VersionNumber};
+use crate::launch;
 use crate::node::Role;
 use crate::rights::UserRole;
 use crate::time::Timestamp;
@@ -113,6 +114,20 @@ pub struct ProtectionView {
     /// The services that no point has, because they have no backups.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub uncovered: BTreeSet<ServiceName>,
+    /// The paths with databases or keys that no point has, because they are not kept yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unkept: BTreeSet<String>,
+}
+
+/// Says that a point lacks the files at these paths, and how to keep them. `application` is the name as users type it.
+pub fn describe_unkept(paths: &BTreeSet<String>, application: &str) -> String {
+    let names: Vec<String> = paths.iter().map(|path| format!("`{path}`")).collect();
+    let words: Vec<String> = paths.iter().map(|path| launch::quoted(path)).collect();
+    format!(
+        "the files in {}, which are not kept yet (`pm keep {application} {}` keeps them)",
+        names.join(", "),
+        words.join(" ")
+    )
 }
 
 /// A state of an application that can be restored.

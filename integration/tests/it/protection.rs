@@ -5,6 +5,7 @@ mod interruptions;
 mod mcp;
 mod points;
 mod undo;
+mod unkept;
 
 use std::fmt::Write as _;
 

@@ -8,7 +8,7 @@ use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::HOME;
 use common::application::keep::{self, FileVersion, KeepError, KeptPath};
-use common::id::{ApplicationId, JobId, NodeId};
+use common::id::{ApplicationId, InstanceId, JobId, NodeId};
 use common::manifest::Notice;
 use common::node::NodeState;
 use common::protocol::Feature;
@@ -16,6 +16,7 @@ use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::Method;
 use pacemaker_core::command::{Command, KeepFoundData, KeepPaths, Outcome};
+use pacemaker_core::deployment::found_data::SearchResult;
 use pacemaker_core::kept_paths;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::kept_paths::{due_search, nodes_of_writers};
@@ -192,19 +193,25 @@ fn describe_conflict(versions: &[FileVersion]) -> String {
 /// Searches the instances that a job is about to replace for data, and returns the command that records the results.
 /// Returns none if the job is not waiting for a search.
 pub(crate) async fn search_data(api: &Api, job: JobId) -> Option<Command> {
+    let (_, instances) = api.read(|state| due_search(state, job))?;
+    let results = search_instances(api, instances).await;
+    Some(Command::KeepFoundData(KeepFoundData { job, results }))
+}
+
+/// Asks the nodes of instances for the paths that would keep their databases and keys.
+pub(super) async fn search_instances(api: &Api, instances: Vec<(InstanceId, NodeId)>) -> Vec<SearchResult> {
     let mut results = Vec::new();
-    for (id, node) in api.read(|state| due_search(state, job))?.1 {
+    for (id, node) in instances {
         let body = json!(id);
         let mut paths: Option<Vec<KeptPath>> = ask(api, node, keep::DATA_PATHS, &body).await;
         if paths.is_none() {
             // The node did not answer, so its last report is used, if there is one.
-            let reports = api.leader.local_reports().await.unwrap_or_default();
+            let reports = api.leader.node_reports().await.unwrap_or_default();
             paths = reports.usage_of(id, node).and_then(|usage| usage.data_paths.clone());
         }
         results.push((id, node, paths.filter(|paths| paths.len() <= keep::PATHS_MAX)));
     }
-
-    Some(Command::KeepFoundData(KeepFoundData { job, results }))
+    results
 }
 
 /// The warning about files that the current release has changed, but that kept paths hide.

@@ -5,8 +5,8 @@
 
 pub(super) mod guard;
 mod points;
-
 mod request;
+mod unkept;
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use pacemaker_core::command::{Command, DecideApproval, Protect, ReturnToPoint, S
 use pacemaker_core::protection::{self, approvals, has_protection};
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::protection::protection_view;
+use pacemaker_views::protection::unkept::reported_data;
 
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
@@ -45,7 +46,14 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ProtectionView> {
     let now = api.replica.now();
-    Ok(api.read(|state| protection_view(state, call.path, now))?)
+    let mut view = api.read(|state| protection_view(state, call.path, now))?;
+
+    if view.since.is_some() {
+        // Without a leader, only the written files are unknown.
+        let reports = api.leader.node_reports().await.unwrap_or_default();
+        view.unkept = api.read(|state| reported_data(state, call.path, &reports));
+    }
+    Ok(view)
 }
 
 async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> ApiResult<()> {

@@ -1,11 +1,12 @@
 //! Decides what a request to a protected application needs first: a point, or an approval.
 //!
 //! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. `changes` finds
-//! the points that a change needs. `pacemaker_core::protection` describes the guarantee, and records points and
-//! approvals.
+//! the points that a change needs, and `unkept` the files that they would lack. `pacemaker_core::protection` describes
+//! the guarantee, and records points and approvals.
 
 pub mod changes;
 pub mod policy;
+pub mod unkept;
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ pub fn has_protected_data(state: &State, node: NodeId) -> bool {
         .any(|application| application.data_node == Some(node) && protected_owner(state, application.id).is_some())
 }
 
-/// The protection of an application, as the API shows it.
+/// The protection of an application, as the API shows it, without what only the reports of nodes say.
 ///
 /// # Errors
 /// If there is no such application.
@@ -67,6 +68,7 @@ pub fn protection_view(state: &State, id: ApplicationId, now: Timestamp) -> Resu
         points,
         requests: requests.map(|request| request.view.clone()).collect(),
         uncovered: services_without_backups(state, application),
+        unkept: BTreeSet::new(),
     })
 }
 

@@ -5,7 +5,9 @@ mod restore;
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
-use common::api::protection::{Approvers, BEGIN, END, ProtectionView, ReturnRequest, SET_APPROVERS, VIEW, quoted};
+use common::api::protection::{
+    Approvers, BEGIN, END, ProtectionView, ReturnRequest, SET_APPROVERS, VIEW, describe_unkept, quoted,
+};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationName;
 use common::user::UserName;
@@ -117,6 +119,10 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points_max: us
     let mut text = format!("`{}` is protected. Its approvers: {}.\n", application.name, approvers.join(", "));
     if !view.uncovered.is_empty() {
         text += &format!("Points lack {}, for want of backups.\n", quoted(&view.uncovered));
+    }
+    if !view.unkept.is_empty() {
+        let files = describe_unkept(&view.unkept, &application_argument(application));
+        text += &format!("Points lack {}.\n", host::printable(&files));
     }
     for service in &application.services {
         if let Some(owner) = &service.belongs_to {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{self, Request};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use common::api::comparison::Difference;
 use common::api::protection::{ApprovalView, RETURN_POINT};
 use common::api::{IDEMPOTENCY_KEY, ProblemCode};
@@ -24,12 +24,14 @@ use pacemaker_core::records::users::Scope;
 use pacemaker_views::protection;
 use pacemaker_views::protection::changes::NeededPoint;
 use pacemaker_views::protection::policy::{Policy, Subject};
+use pacemaker_views::protection::unkept::keeping_job;
 use pacemaker_views::routes::addresses;
 use pacemaker_views::users::tokens::is_restore_token;
 
 use super::authored;
 use super::points::{PointMaker, prepare_together};
 use super::request::{GuardedRequest, NeededApproval};
+use super::unkept::{UnkeptFiles, await_keeping};
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::comparison::TryOut;
@@ -54,6 +56,8 @@ pub(crate) struct Guard {
 struct Needs {
     /// The protected applications whose definition or data it may change.
     points: BTreeMap<ApplicationId, NeededPoint>,
+    /// The files that these points would lack.
+    unkept: Vec<UnkeptFiles>,
     approval: Option<NeededApproval>,
     comparison: Option<Vec<Difference>>,
 }
@@ -67,6 +71,18 @@ impl Needs {
             }
             None => NeededApproval { scope: Scope::Application(id), reason },
         });
+    }
+
+    /// Makes the request wait if other programs would get files that its point lacks. Returns the warning for the time
+    /// after the approval. A setting is undone without any data, so it continues.
+    fn add_gap(&mut self, api: &Api, files: &UnkeptFiles) -> Option<String> {
+        if self.points.get(&files.application)?.depth != PointDepth::Exact {
+            return None;
+        }
+
+        let description = files.describe(api);
+        self.wait_because(files.application, format!("its point would lack {description}"));
+        Some(format!("warning: the point lacks {description}"))
     }
 }
 
@@ -90,6 +106,13 @@ pub(crate) async fn middleware(
 
     let has_json = matches!(guard.endpoint.body, BodyShape::Json(_));
     let (request, body) = GuardedRequest::read(request, guard.endpoint.path, has_json).await?;
+    if matches!(guard.policy, Policy::Compared)
+        && let Some(id) = request.application()
+        && let Some(job) = guard.api.read(|state| keeping_job(state, id))
+    {
+        return Err(await_keeping(&guard.api, job).await);
+    }
+
     let needs = match guard.assess_needs(&request, next.clone()).await {
         Ok(needs) => needs,
         Err(refusal) => return Ok(refusal),
@@ -104,7 +127,7 @@ pub(crate) async fn middleware(
 }
 
 impl Guard {
-    /// Finds out what a request needs. The error is the response of a dry run that was refused.
+    /// Finds out what a request needs. The error is the response that refuses it, usually that of its dry run.
     async fn assess_needs(&self, request: &GuardedRequest, next: Next) -> Result<Needs, Response> {
         let api = &self.api;
         let mut needs = Needs::default();
@@ -116,6 +139,11 @@ impl Guard {
                 let ids = request.application().map(within_reach).unwrap_or_default();
                 let point = NeededPoint { depth: PointDepth::Exact, summary: None };
                 needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
+                if request.enters_instance()
+                    && let Some(id) = request.application().filter(|id| needs.points.contains_key(id))
+                {
+                    needs.unkept.extend(UnkeptFiles::of_instances(api, id).await);
+                }
             }
             Policy::Defines => {
                 let id = api.read(|state| protection::protected_owner(state, request.defined_application()?));
@@ -130,6 +158,12 @@ impl Guard {
             }
             Policy::Compared => {
                 let TryOut { points, after, comparison } = comparison::try_out(api, request.copy(), next).await?;
+                for id in points.keys() {
+                    if let Some(job) = keeping_job(&after, *id) {
+                        return Err(await_keeping(api, job).await.into_response());
+                    }
+                    needs.unkept.extend(UnkeptFiles::of_release(api, &after, *id).await);
+                }
                 needs.points = points;
                 needs.approval = comparison.iter().filter(|effect| effect.needs_consent()).find_map(|effect| {
                     let Scope::Application(id) = deployment_scope(&after, &effect.workspace, &effect.application)?
@@ -158,6 +192,14 @@ impl Guard {
         let now = self.api.replica.now();
         let is_approved = self.api.read(|state| protection::is_approved(state, &repetition, now));
 
+        let mut messages = Vec::new();
+        for files in std::mem::take(&mut needs.unkept) {
+            if !is_approved {
+                files.keep_first(&self.api).await?;
+            }
+            messages.extend(needs.add_gap(&self.api, &files));
+        }
+
         // With another key, the same request counts as new, and must not use the backups of the earlier request.
         // A stream is never repeated, so it always counts as new.
         let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
@@ -173,7 +215,6 @@ impl Guard {
         if needs.approval.is_none() || is_approved {
             prepare_together(&self.api, &makers).await?;
         }
-        let mut messages = Vec::new();
         for maker in &makers {
             if needs.approval.is_some() && !is_approved {
                 break;

@@ -18,7 +18,7 @@ use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 
 /// The longest wait of a repeatable request for backups. After a few seconds, clients try another pacemaker.
-const BACKUP_WAIT: Duration = Duration::from_secs(2);
+pub(super) const BACKUP_WAIT: Duration = Duration::from_secs(2);
 /// The longest wait of a stream for backups, because a stream cannot be repeated.
 const STREAM_BACKUP_WAIT: Duration = Duration::from_secs(6 * 3_600);
 
@@ -175,7 +175,8 @@ pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> Ap
     Ok(())
 }
 
-fn pending_failure(text: &str) -> Failure {
+/// The refusal of a request that its client should repeat at once. `text` completes "The cluster is …".
+pub(super) fn pending_failure(text: &str) -> Failure {
     let detail = format!("The cluster is {text}. Repeat the request within a minute.");
     Failure::conflict(ProblemCode::ReturnPointPending.as_str(), "The request was not carried out yet.", detail)
         .with_header(RETRY_AFTER, 0)

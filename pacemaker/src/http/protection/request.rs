@@ -7,7 +7,7 @@ use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Requ
 use common::api::comparison::{Difference, comparison_id};
 use common::api::notifications::{ChannelScope, NewChannel};
 use common::api::protection::Approvers;
-use common::api::runs::RUN;
+use common::api::runs::{RUN, RunRequest};
 use common::api::services::PlanRequest;
 use common::api::users::{self, InviteUser, SetRole};
 use common::digest::Digest;
@@ -116,6 +116,11 @@ impl GuardedRequest {
             return Some(id);
         }
         self.application()
+    }
+
+    /// True for a command that runs inside an existing instance, where it sees the files that are not kept.
+    pub(super) fn enters_instance(&self) -> bool {
+        self.route == RUN.path && self.body::<RunRequest>().is_some_and(|body| body.instance.is_some())
     }
 
     /// Describes the request in a user's words, given the action of its endpoint.

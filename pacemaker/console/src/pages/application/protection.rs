@@ -58,6 +58,9 @@ fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
         @if !view.uncovered.is_empty() {
             p { (sentence(&format!("points lack {}, for want of backups", quoted(&view.uncovered)))) }
         }
+        @if !view.unkept.is_empty() {
+            p { "Points lack these files, which are not kept yet: " (joined(&Vec::from_iter(&view.unkept), ", ")) "." }
+        }
         h2 { "Points to return to" }
         (table(
             &["Point", "What came after it", ""],
