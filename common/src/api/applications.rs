@@ -24,7 +24,7 @@ use crate::id::{
     VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
-use crate::manifest::service::FILESYSTEM;
+use crate::manifest::service::{FILESYSTEM, REDIS};
 use crate::origin::Origin;
 use crate::plan::PlanItem;
 use crate::revision::Revision;
@@ -459,9 +459,54 @@ pub struct ServiceView {
     pub risk_advice: Option<String>,
     /// The job that is working on its data.
     pub job: Option<JobId>,
+    /// The numbers of the replaced data that the next restore deletes, because the service has reached its limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub displaced: Vec<u64>,
+    /// When the release commands of the current code first ran; omitted if it has none, or does not use the service.
+    pub migrated_at: Option<Timestamp>,
 }
 
 impl ServiceView {
+    /// The backup that a restore without a number takes. It is never replaced data or a copy.
+    pub fn latest_backup(&self) -> Option<&BackupView> {
+        self.backups.iter().find(|backup| !backup.is_replaced_data() && backup.copy.is_none())
+    }
+
+    /// The warning about the replaced data that a restore deletes. `source` is set if the restore reads one of this
+    /// service's own backups.
+    pub fn displacement_warning(&self, source: Option<&BackupView>) -> Option<String> {
+        // Replaced data that becomes live again leaves its own place free. Only a Redis keeps it as a stored backup.
+        let is_redis = self.kind.as_ref().is_some_and(|kind| kind.as_str() == REDIS);
+        if source.is_some_and(BackupView::is_replaced_data) && !is_redis {
+            return None;
+        }
+
+        let displaced: Vec<String> = self
+            .backups
+            .iter()
+            .filter(|backup| self.displaced.contains(&backup.number))
+            .map(|backup| format!("backup {} (replaced at {})", backup.number, backup.at))
+            .collect();
+        if displaced.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "`{}` has reached its limit of replaced data, so this deletes {}",
+            self.name,
+            displaced.join(", ")
+        ))
+    }
+
+    /// The warning that data from this time may lack the migrations of the current release.
+    pub fn migration_warning(&self, data_time: Timestamp) -> Option<String> {
+        let migrated_at = self.migrated_at.filter(|migrated_at| data_time < *migrated_at)?;
+        Some(format!(
+            "this data of `{}` is older than the release commands of the current release ({migrated_at}), so it may \
+             lack their migrations: deploy again to run them, or roll back to the release of that time",
+            self.name
+        ))
+    }
+
     /// The copies that can be restored, best first.
     pub fn sources(&self) -> impl Iterator<Item = &DataCopy> {
         self.copies.iter().filter(|copy| copy.is_stored())

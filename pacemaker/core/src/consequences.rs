@@ -34,6 +34,7 @@ pub(crate) fn finish(mut change: Transition<'_>) {
     settle_data_jobs(&mut change);
     advance_transfers(&mut change);
     advance_procedures(&mut change);
+    job_steps::resume_deployments(&mut change);
     change.mark_used_packages();
 
     for id in change.take_rerouted() {

@@ -15,6 +15,7 @@ pub mod start;
 mod stop;
 pub mod switch;
 pub(crate) mod transfer;
+mod waiting;
 
 use common::id::{ApplicationId, JobId};
 use common::job::{JobKind, JobState, StepName};
@@ -149,7 +150,7 @@ pub(crate) fn settle(change: &mut Transition<'_>, id: ApplicationId) {
             continue;
         };
 
-        if kept_paths::due_search(change.state, job).is_some() {
+        if waiting::hold_for_restore(change, id, job) || kept_paths::due_search(change.state, job).is_some() {
             break;
         }
 
@@ -168,6 +169,14 @@ pub(crate) fn settle(change: &mut Transition<'_>, id: ApplicationId) {
     advance_update(change, id);
     record_stopped_writers(change, id);
     handover::end_handover(change, id);
+}
+
+/// Advances the deployments that have waited for a restore, if it has ended.
+pub(crate) fn resume_deployments(change: &mut Transition<'_>) {
+    for id in waiting::take_resumable(change) {
+        change.touch_application(id);
+        settle(change, id);
+    }
 }
 
 /// Completes a step whose outside condition has been met.

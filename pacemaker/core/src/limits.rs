@@ -74,6 +74,8 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 /// How long data is kept after a restore or an import has replaced it. People notice a wrong restore within days, and
 /// the data takes as much disk space as before.
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
+/// Copies of replaced data that a service keeps: one for each daily restore of that week.
+pub const REPLACED_COPIES_MAX: usize = 7;
 /// How long the changes to a protected application can be undone: long enough to notice them after a long weekend.
 pub const PROTECTED_PERIOD: Span = Span::seconds(7 * 24 * 60 * 60);
 /// The age up to which a backup serves the point before a change of settings. Several changes then share a backup.

@@ -14,6 +14,7 @@ pub mod jobs;
 pub mod kept_paths;
 pub mod losses;
 pub mod managed_servers;
+pub mod migrations;
 pub mod previews;
 pub mod releases;
 pub mod scopes;

@@ -188,6 +188,9 @@ pub struct State {
     /// The running jobs that consist of other jobs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) procedures: BTreeMap<JobId, Procedure>,
+    /// The deployments that wait for a restore of their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) waiting_deployments: BTreeSet<JobId>,
     /// The approvers of protected applications, and the requests that wait for them.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub(crate) approvals: Approvals,

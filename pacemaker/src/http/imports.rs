@@ -11,6 +11,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{OrderBackup, RecordTransfer};
 use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::lookups::copies;
+use pacemaker_core::lookups::migrations::check_not_migrating;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use crate::http::Api;
@@ -49,9 +50,12 @@ async fn finish(api: Arc<Api>, call: Call<ImportPath>) -> ApiResult<()> {
     check_not_a_copy(&api, owner, &name, number)?;
 
     let mut changes = api.replica.changes();
-    let is_busy =
-        |state: &State| copies::backups_of(state, owner, &name).is_some_and(|backups| backups.wanted.is_some());
-    // Loading may have taken hours, so a backup in progress must not make the import fail.
+    let is_busy = |state: &State| {
+        let has_order = copies::backups_of(state, owner, &name).is_some_and(|backups| backups.wanted.is_some());
+        let application = state.applications().get(&owner);
+        has_order || application.is_some_and(|application| check_not_migrating(state, application, &name).is_err())
+    };
+    // Loading may have taken hours, so a backup or a deployment in progress must not make the import fail.
     while api.read(is_busy) && changes.changed().await.is_ok() {}
 
     let order = OrderBackup::new(owner, name.clone(), BackupTask::Import(number));

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::data::jobs::{DueOrder, begin_data_job};
 use crate::data::lost::{check_new_node, place_lost_data};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::{copies, data_owners, losses, service_kinds, takeovers};
+use crate::lookups::{copies, data_owners, losses, migrations, service_kinds, takeovers};
 use crate::records::applications::Application;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, BackupLocation};
@@ -138,6 +138,9 @@ impl LogCommand for OrderBackup {
             return Ok(Outcome::Done);
         }
 
+        if order.replaces_data() {
+            migrations::check_not_migrating(state, owner, service)?;
+        }
         if order.loads_backup() {
             check_restorable(state, owner, service)?;
             place_lost_data(change, *application, service)?;

@@ -9,7 +9,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::{self, backups_mut};
-use crate::data::backups::{self, buckets, final_backups, sets};
+use crate::data::backups::{self, buckets, final_backups, replaced, sets};
 use crate::data::jobs::{self, DueOrder};
 use crate::data::lost::{clear_loss, is_lost};
 use crate::data::moves;
@@ -93,6 +93,10 @@ impl LogCommand for RecordBackup {
         if is_restore && self.outcome.is_ok() {
             self.end_absence(change, &wanted);
             clear_loss(change, self.application, &self.service);
+        }
+
+        if matches!(self.outcome, Ok(Some(_))) {
+            replaced::make_room(change, self.application, &self.service, &wanted);
         }
 
         let Some(backups) = backups_mut(change, self.application, &self.service) else {

@@ -73,10 +73,12 @@ pub(crate) fn finish_build(
     }
 
     let is_release_command = step == Some(StepName::Release);
+    let migrated_at = change.state.supports(Feature::ExclusiveRestores).then_some(change.now());
     unassign_builder(change, id);
     if let Some(version) = change.version(application, number) {
         if is_release_command {
             version.is_released = true;
+            version.migrated_at = version.migrated_at.or(migrated_at);
         } else {
             version.package = Some(package);
             version.state = VersionState::Prepared;

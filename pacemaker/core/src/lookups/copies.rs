@@ -171,7 +171,10 @@ pub(crate) fn backup(
 ) -> Result<Backup, Rejection> {
     let backups: Vec<&Backup> =
         backups_of(state, application, service).into_iter().flat_map(Backups::by_preference).collect();
-    let chosen = backups.iter().copied().find(|backup| number.is_none_or(|number| backup.number == number));
+    let chosen = backups.iter().copied().find(|backup| match number {
+        Some(number) => backup.number == number,
+        None => backup.may_be_latest() || !state.supports(Feature::LatestBackups),
+    });
 
     if let Some(backup) = chosen
         && let Some(node) = backup.left_on
@@ -188,6 +191,8 @@ pub(crate) fn backup(
         let numbers: Vec<String> = backups.iter().map(|backup| backup.number.to_string()).collect();
         let available = if numbers.is_empty() {
             "there are none: `pm service backup` makes one".to_owned()
+        } else if number.is_none() {
+            format!("it has only replaced data and copies, which need their number: {}", numbers.join(", "))
         } else {
             format!("the existing ones are {}", numbers.join(", "))
         };

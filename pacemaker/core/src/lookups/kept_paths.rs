@@ -4,7 +4,7 @@ use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;
 use common::protocol::Feature;
 
-use crate::lookups::releases;
+use crate::lookups::{migrations, releases};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
@@ -76,7 +76,8 @@ pub fn due_search(state: &State, id: JobId) -> Option<(StepName, Vec<(InstanceId
     let is_due = matches!(step, StepName::Release | StepName::Place)
         && needed_steps.iter().all(is_ahead)
         && state.supports(Feature::FoundData)
-        && current.spec.has_current_plan();
+        && current.spec.has_current_plan()
+        && migrations::awaited_restore(state, application).is_none();
     is_due.then(|| (step, last_instances(state, application, current, next)))
 }
 

@@ -168,10 +168,8 @@ impl ReturnToPoint {
 /// The number of the backup that holds the data of a service that a job has replaced.
 fn replaced_by(state: &State, job: JobId, service: &ServiceName) -> Option<u64> {
     let job = state.job(job)?;
-    let replaced = copies::backups_of(state, job.application, service)?.kept.iter().rfind(|backup| {
-        let is_replaced_data = backup.expires.is_some() && backup.occasion.is_none() && backup.copy.is_none();
-        backup.at > job.created && is_replaced_data
-    })?;
+    let backups = copies::backups_of(state, job.application, service)?;
+    let replaced = backups.kept.iter().rfind(|backup| backup.at > job.created && backup.is_replaced_data())?;
     Some(replaced.number)
 }
 

@@ -319,6 +319,8 @@ pub struct Version {
     /// True once its release commands have run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_released: bool,
+    /// When its release commands first ran. A version that repeats another may have that version's time.
+    pub migrated_at: Option<Timestamp>,
     /// How the version differs from the version that it repeats, in words.
     pub change: Option<String>,
     /// The variables that this change has set (`true`) or unset (`false`).
@@ -518,6 +520,11 @@ impl Version {
     /// The definition of a type in the manifest.
     pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
         self.types().find(|instance_type| instance_type.name == *name)
+    }
+
+    /// The deployed version whose code this version has, which may be itself.
+    pub fn original(&self) -> VersionNumber {
+        self.repeats.unwrap_or(self.number)
     }
 
     /// True for a new release that only replaces the processes.

@@ -66,7 +66,7 @@ impl Backups {
         self.kept.iter().filter(|backup| backup.expires.is_none())
     }
 
-    /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.
+    /// Backups, newest first, and then what is only kept for a week.
     pub fn by_preference(&self) -> impl Iterator<Item = &Backup> {
         let temporary = self.kept.iter().rev().filter(|backup| backup.expires.is_some());
         self.ordinary_backups().rev().chain(temporary)
@@ -191,6 +191,16 @@ impl Backup {
             set: None,
             left_on: None,
         }
+    }
+
+    /// True for data that a restore, an import or a takeover has replaced.
+    pub const fn is_replaced_data(&self) -> bool {
+        self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
+    }
+
+    /// False for replaced data and for copies, which are only restored on request. They are often empty or incomplete.
+    pub const fn may_be_latest(&self) -> bool {
+        !self.is_replaced_data() && self.copy.is_none()
     }
 
     /// True if the backup is somewhere else than the live data of its service.

@@ -269,6 +269,7 @@ impl Deploy {
             has_sandbox: change.state.supports(Feature::Sandboxes),
             settings,
             is_released: false,
+            migrated_at: None,
             change: None,
             changed_variables: BTreeMap::new(),
             revision: self.revision.clone(),

@@ -8,7 +8,7 @@ use common::id::{ApplicationId, JobId};
 use common::manifest::service::ATTACHED;
 use common::public_url::RouterPorts;
 use pacemaker_core::State;
-use pacemaker_core::data::backups::nightly;
+use pacemaker_core::data::backups::{nightly, replaced};
 use pacemaker_core::data::upgrades::old_data;
 use pacemaker_core::instances::leases;
 use pacemaker_core::lookups::copies::copies_of;
@@ -23,7 +23,7 @@ use crate::applications::{background, commands};
 use crate::crons::views::{failing_crons_of, recent_commands};
 use crate::data::backups::test_restores;
 use crate::data::copies;
-use crate::data::restores::dropped;
+use crate::data::restores::{dropped, migration_time};
 use crate::data::risks::risk_of;
 use crate::data::standbys::postgres::explain::standby_view;
 use crate::definition::rollbacks::explain_auto_rollback;
@@ -197,11 +197,14 @@ fn services_of(state: &State, application: &Application) -> Vec<ServiceView> {
             Ok(_) | Err(_) => None,
         };
 
+        let is_used = used_services.iter().any(|used| used.name == service.name && used.plugin == service.plugin);
+        let displaced = replaced::displaced_data(state, application, &service.name);
+
         ServiceView {
             name: service.name.clone(),
             plugin: service.plugin.clone(),
             kind: service_kinds::kind_of(state, application.id, service),
-            is_used: used_services.iter().any(|used| used.name == service.name && used.plugin == service.plugin),
+            is_used,
             missing,
             server: server.map(|server| server.name.clone()),
             version: server.and_then(|server| Some(servers::live_toolchain(server)?.version.clone())),
@@ -221,6 +224,8 @@ fn services_of(state: &State, application: &Application) -> Vec<ServiceView> {
             risk_advice: risk.as_ref().and_then(|risk| risk.advice.clone()),
             risk: risk.map(|risk| risk.describe()),
             job: job_of_service(state, application.id, &service.name),
+            displaced: displaced.iter().map(|backup| backup.number).collect(),
+            migrated_at: if is_used { migration_time(application) } else { None },
         }
     };
 

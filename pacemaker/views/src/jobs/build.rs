@@ -15,8 +15,8 @@ use pacemaker_core::definition::previews::release_type;
 use pacemaker_core::instances::observe::truncate_failure;
 use pacemaker_core::job_steps::StepContext;
 use pacemaker_core::jobs::build::{interruption_failure, is_building};
-use pacemaker_core::lookups::kept_paths;
 use pacemaker_core::lookups::suitable_nodes::{self, suits};
+use pacemaker_core::lookups::{kept_paths, migrations};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::jobs::JobRecord;
 
@@ -27,7 +27,9 @@ use crate::plan_builder::PlanBuilder;
 /// Plans the next action for an application's build. A silent builder is replaced.
 pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let record = new_plan.state.running_job(application)?;
-    if !is_building(record) || kept_paths::due_search(new_plan.state, record.job.id).is_some() {
+    let is_waiting = migrations::awaited_restore(new_plan.state, application).is_some()
+        || kept_paths::due_search(new_plan.state, record.job.id).is_some();
+    if !is_building(record) || is_waiting {
         return None;
     }
 

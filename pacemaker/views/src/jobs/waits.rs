@@ -8,6 +8,7 @@ use pacemaker_core::job_steps::StepContext;
 use pacemaker_core::job_steps::services::missing_data;
 use pacemaker_core::job_steps::start::lacks_instances;
 use pacemaker_core::job_steps::switch::is_in_phase;
+use pacemaker_core::lookups::migrations::awaited_restore;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{SwitchPhase, Version};
 use pacemaker_core::records::definitions::TransferStage;
@@ -26,6 +27,11 @@ pub(crate) fn describe_step(context: &StepContext<'_>, reports: &NodeReports) ->
     let Some(step) = context.record.step() else {
         return Vec::new();
     };
+
+    let is_applications_job = context.application.job == Some(context.record.job.id);
+    if is_applications_job && let Some(service) = awaited_restore(context.state, context.application) {
+        return vec![format!("`{service}` is being restored, which must end first: `pm service show` names its job")];
+    }
 
     match (step, context.record.job.kind) {
         (StepName::Prepare, _) => describe_build(context),

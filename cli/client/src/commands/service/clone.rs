@@ -69,6 +69,8 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         return Err(CommandError::failed(action, reason));
     }
 
+    let source = DataSource { service: &source, moment: Moment::Present };
+    source.warn_before_replacing(connection, &target);
     if !arguments.yes {
         let warning = format!(
             "The data of `{}` of `{from}` will replace that of `{}` of `{to}`.",
@@ -81,6 +83,5 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
     }
 
     let message = |_| format!("Cloned `{}` of `{from}`", from_service.name);
-    let source = DataSource { service: &source, moment: Moment::Present };
     replace(connection, &target, source, message).await
 }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use common::api::applications::{ApplicationView, RESTART, ServiceView, VIEW};
 use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
-use common::api::services::{OrderAccepted, OrderView, RESTORE, RestoreRequest, RestoredData};
+use common::api::services::{BackupView, OrderAccepted, OrderView, RESTORE, RestoreRequest, RestoredData};
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::size::ByteSize;
+use common::time::Timestamp;
 use host::printable;
 
 use crate::connection::Connection;
@@ -138,6 +139,20 @@ pub(crate) async fn wait_until(
 pub(crate) struct RestoreTarget<'a> {
     pub(crate) application: &'a ApplicationView,
     pub(crate) service: &'a ServiceName,
+}
+
+/// Warns about the replaced data that a restore will delete, and about migrations that its data may lack. `source` is
+/// set if the restore reads one of the service's own backups.
+pub(super) fn warn_before_restore(
+    connection: &Connection,
+    service: &ServiceView,
+    source: Option<&BackupView>,
+    data_time: Option<Timestamp>,
+) {
+    let migration_warning = data_time.and_then(|time| service.migration_warning(time));
+    for warning in service.displacement_warning(source).into_iter().chain(migration_warning) {
+        connection.warn(warning);
+    }
 }
 
 /// Orders a restore, and returns the service as it is afterwards.

@@ -3,7 +3,7 @@
 use common::api::ProblemCode;
 use common::api::applications::ServiceView;
 use common::api::backups::BackupReason;
-use common::api::services::{Origin, RESTORE, RestoreRequest};
+use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest};
 use common::id::ServiceName;
 use common::protocol::Feature;
 use common::time::Timestamp;
@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::orders::{
     ApplicationService, RestoreTarget, ServiceRef, describe_time, make_temporary, restored_data, run_restore,
-    wait_until,
+    wait_until, warn_before_restore,
 };
 use super::recover;
 use crate::connection::Connection;
@@ -55,6 +55,21 @@ pub(super) struct RestoreOutcome {
 }
 
 impl DataSource<'_> {
+    /// Warns about what replacing the data of `target` would delete, and about migrations that this data may lack.
+    pub(super) fn warn_before_replacing(self, connection: &Connection, target: &ApplicationService) {
+        let (backup, data_time) = match self.moment {
+            Moment::Backup(number) => {
+                let backup = self.service.service.backups.iter().find(|backup| backup.number == number);
+                (backup, backup.map(BackupView::data_time))
+            }
+            Moment::Time(to) => (None, Some(to)),
+            Moment::Present => (None, None),
+        };
+
+        let own_backup = if self.service.application.id == target.application.id { backup } else { None };
+        warn_before_restore(connection, &target.service, own_backup, data_time);
+    }
+
     /// Restores this data into a service, or next to the service's live data if `copy` has a name.
     pub(super) async fn restore(
         self,

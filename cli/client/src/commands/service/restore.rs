@@ -12,7 +12,9 @@ use common::api::services::{BackupView, RestoreRequest};
 use common::id::ServiceName;
 use serde_json::json;
 
-use super::orders::{ApplicationService, RestoreTarget, describe_restore, restored_data, run_restore};
+use super::orders::{
+    ApplicationService, RestoreTarget, describe_restore, restored_data, run_restore, warn_before_restore,
+};
 use super::replace::{DataSource, Moment, replace, replaced_data_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::connection::Connection;
@@ -97,6 +99,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
         },
     };
 
+    source.warn_before_replacing(connection, &destination);
     if !arguments.yes {
         let ApplicationService { application, service } = &destination;
         let name = &service.name;
@@ -161,6 +164,7 @@ async fn recover_lost(
     let name = &service.name;
     let action = format!("restore a service of `{}`", application.name);
 
+    warn_before_restore(connection, service, None, service.sources().next().and_then(|copy| copy.at));
     if !arguments.yes {
         let source = service.sources().next().map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
         let warning = format!("The lost data of `{name}` of `{}` will be replaced with {source}.", application.name);
@@ -204,10 +208,18 @@ async fn choose_backup(
     }
 
     let ApplicationService { application, service } = &origin;
-    let is_wanted = |backup: &&BackupView| wanted_number.is_none_or(|number| backup.number == number);
-    let Some(backup) = service.backups.iter().find(is_wanted).cloned() else {
+    let chosen = match wanted_number {
+        Some(number) => service.backups.iter().find(|backup| backup.number == number),
+        None => service.latest_backup(),
+    };
+    let Some(backup) = chosen.cloned() else {
+        let reason = if wanted_number.is_none() && !service.backups.is_empty() {
+            "it has no backup, only replaced data or copies, which you must name with `--backup`"
+        } else {
+            "there is no such backup"
+        };
         let next = format!("`pm service show {} {}` lists them", application_argument(application), service.name);
-        return Err(CommandError::failed(action, "there is no such backup").next(next));
+        return Err(CommandError::failed(action, reason).next(next));
     };
     Ok((origin, backup))
 }

@@ -1,13 +1,17 @@
 //! `pm service backup --all` and `restore --all`: all databases and directories of an application together.
 
+use std::collections::BTreeMap;
+
 use common::api::ApplicationView;
 use common::api::applications::ServiceView;
 use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetAccepted, SetRequest};
+use common::api::services::BackupView;
 use common::id::ApplicationName;
 use futures_util::future::{join_all, try_join_all};
 
-use super::orders::describe_restore;
-use super::orders::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
+use super::orders::{
+    ServiceRef, describe_newest, describe_restore, follow, show_job, wait_for_backup, warn_before_restore,
+};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
@@ -61,6 +65,9 @@ pub(super) async fn restore(
     let name = &application.name;
     let action = format!("restore the services of `{name}`");
 
+    for (service, backup) in backups_of_set(&application, set) {
+        warn_before_restore(connection, service, Some(backup), Some(backup.data_time()));
+    }
     if !is_confirmed {
         let source = set.map_or_else(|| "The last complete set".to_owned(), |set| format!("Set {set}"));
         let command = format!("service restore {name} --all{}", set.map(|set| format!("={set}")).unwrap_or_default());
@@ -77,6 +84,24 @@ pub(super) async fn restore(
         let lines: Vec<String> = services.iter().map(|service| describe_restore(&application, service)).collect();
         format!("{}\nThe replaced data is kept for a week: `pm service show` lists it.", lines.join("\n"))
     })
+}
+
+/// The backups of the set with this number, or of the last complete set, with their services.
+fn backups_of_set(application: &ApplicationView, wanted: Option<u64>) -> Vec<(&ServiceView, &BackupView)> {
+    let mut sets: BTreeMap<u64, Vec<(&ServiceView, &BackupView)>> = BTreeMap::new();
+    for service in &application.services {
+        for backup in service.backups.iter().filter(|backup| backup.expires.is_none()) {
+            if let Some(set) = backup.set
+                && wanted.is_none_or(|number| number == set.number)
+            {
+                sets.entry(set.number).or_default().push((service, backup));
+            }
+        }
+    }
+
+    sets.into_values()
+        .rfind(|members| members.iter().all(|(_, backup)| backup.set.is_some_and(|set| set.size == members.len())))
+        .unwrap_or_default()
 }
 
 async fn wait_for_backups(connection: &Connection, application: &ApplicationView, action: &str) -> CommandResult {

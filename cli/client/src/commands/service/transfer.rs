@@ -21,7 +21,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
 use tokio::sync::mpsc;
 
-use super::orders::make_temporary;
+use super::orders::{make_temporary, warn_before_restore};
 use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
@@ -122,6 +122,7 @@ pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> C
     let service = match select_service(&application, target) {
         Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
         Some((service, kind)) if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) => {
+            warn_before_restore(connection, service, None, None);
             import_staged(connection, target, application.id, service.name.clone()).await?;
             report_success();
             return Ok(());

@@ -10,8 +10,8 @@ use axum::routing::post;
 use common::api::applications::ServiceView;
 use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetRequest, TestDepth, TestRestore};
 use common::api::services::{
-    BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN, PlanRequest, REMOVE,
-    RESTORE, ROTATE, RestoreRequest, SIZES,
+    BACK_UP, BackupPlan, BackupView, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
+    PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
 };
 use common::api::settings::SettingView;
 use common::api::standby::DatabaseActivity;
@@ -248,13 +248,7 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                     td .wide { (ByteSize(backup.size).to_string()) }
                     td .actions { @if may_change {
                         @let backup_path = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
-                        @let restore_question = format!(
-                            "Replace all data in {} with backup {}, whose data is {} old? What is replaced is \
-                             kept as a backup for a week.",
-                            service.name,
-                            backup.number,
-                            age(backup.data_time()),
-                        );
+                        @let restore_question = restore_question(service, backup);
                         @let delete_question = format!("Delete backup {} of {}?", backup.number, service.name);
                         (menu(&format!("backup {}", backup.number), &html! {
                             @let number = backup.number.to_string();
@@ -278,6 +272,21 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
             }
         }
     }
+}
+
+fn restore_question(service: &ServiceView, backup: &BackupView) -> String {
+    let mut question = format!(
+        "Replace all data in {} with backup {}, whose data is {} old? What is replaced is kept as a backup for a week.",
+        service.name,
+        backup.number,
+        age(backup.data_time()),
+    );
+
+    let warnings = [service.displacement_warning(Some(backup)), service.migration_warning(backup.data_time())];
+    for warning in warnings.into_iter().flatten() {
+        question += &format!("\n\nWarning: {}.", warning.replace('`', ""));
+    }
+    question
 }
 
 fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntry]) -> Markup {

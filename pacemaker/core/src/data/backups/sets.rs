@@ -14,7 +14,7 @@ use crate::data::backups::{check_restorable, submit_order};
 use crate::data::jobs::DueOrder;
 use crate::data::lost::place_lost_data;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::{backups, data_owners, losses};
+use crate::lookups::{backups, data_owners, losses, migrations};
 use crate::records::backups::LastSet;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -138,6 +138,7 @@ pub(crate) fn restore_set(
         if !application.is_new_order(service, order)? {
             return Ok(());
         }
+        migrations::check_not_migrating(state, application, service)?;
     }
 
     for (service, _) in &orders {
