@@ -1,5 +1,7 @@
 //! The definitions of deleted applications, which are kept as long as their final backups.
 
+use std::collections::BTreeMap;
+
 use common::assignment::PackageReference;
 use common::id::ApplicationId;
 use common::protocol::Feature;
@@ -9,6 +11,7 @@ use crate::lookups::definitions::definition_of;
 use crate::lookups::previews::preview_source;
 use crate::records::definitions::DeletedApplication;
 use crate::state::State;
+use crate::toolchains::servers::server_tools;
 use crate::transition::Transition;
 
 /// The description of a release that undoes a deletion.
@@ -28,11 +31,13 @@ pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
         && application.serves.is_none()
         && preview_source(state, application).is_none()
     {
+        let remembers_servers = state.supports(Feature::DeletedServers);
         let deleted = DeletedApplication {
             workspace: application.workspace,
             name: application.name.clone(),
             definition: definition_of(state, application),
             expires: change.now().after(REPLACED_DATA_KEPT),
+            servers: if remembers_servers { server_tools(state, application) } else { BTreeMap::new() },
         };
         change.state.deleted.push(deleted);
     }

@@ -14,6 +14,7 @@ use common::revision::Revision;
 use common::rules::Maintenance;
 use common::settings::VariableName;
 use common::time::Timestamp;
+use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::records::notifications::Subscription;
@@ -145,12 +146,17 @@ pub struct DeletedApplication {
     pub definition: Definition,
     /// The time at which it is forgotten.
     pub expires: Timestamp,
+    /// The toolchain of each service's managed server, or none if it ran the node's program. After an upgrade, the
+    /// definition names another version, which could not load the final backup.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub servers: BTreeMap<ServiceName, Option<ToolSpec>>,
 }
 
 impl DeletedApplication {
-    /// The packages of its last release.
+    /// The packages of its last release, and the toolchains of its servers.
     pub fn packages(&self) -> impl Iterator<Item = &PackageReference> {
-        self.definition.packages()
+        let toolchains = self.servers.values().flatten().filter_map(|tool| tool.toolchain.as_ref());
+        self.definition.packages().chain(toolchains.map(|toolchain| &toolchain.package))
     }
 }
 

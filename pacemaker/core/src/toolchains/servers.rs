@@ -3,11 +3,15 @@
 //! A server's release has a toolchain for each major version of which it has data. The server runs the toolchain that
 //! matches its live data, or the node's program if there is none. So its build changes only with a new release.
 
+use std::collections::BTreeMap;
+
 use common::application::VersionSpec;
+use common::id::ServiceName;
 use common::toolchain::{Tool, ToolSpec, Toolchain, tools};
 
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::state::State;
 
 /// The extension that no toolchain has.
 const ROUTING_EXTENSION: &str = "pgrouting";
@@ -38,6 +42,18 @@ pub fn live_toolchain(application: &Application) -> Option<&Toolchain> {
 pub fn live_tool<'a>(application: &Application, version: &'a Version) -> Option<&'a ToolSpec> {
     let major = application.server_major?;
     version.spec.tools().into_iter().find(|tool| major_of(tool) == Some(major))
+}
+
+/// The tool of each managed server that an application's current release uses; none if it runs the node's program.
+pub fn server_tools(state: &State, owner: &Application) -> BTreeMap<ServiceName, Option<ToolSpec>> {
+    owner
+        .current_services()
+        .filter_map(|service| {
+            let server = state.server_of(owner.id, &service.name)?;
+            let tool = live_tool(server, server.current_version()?);
+            Some((service.name.clone(), tool.cloned()))
+        })
+        .collect()
 }
 
 /// The major version that an upgrade fetches; none if it uses the node's programs.

@@ -9,6 +9,7 @@ mod buckets;
 mod builds;
 mod certificates;
 mod data_jobs;
+mod deleted_servers;
 mod deletion;
 mod deployments;
 mod domains;

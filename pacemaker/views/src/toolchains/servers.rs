@@ -1,5 +1,7 @@
 //! Chooses the toolchains of managed PostgreSQL servers, and of the clients that work on their data.
 
+use std::collections::BTreeMap;
+
 use common::application::ServiceSpec;
 use common::application::image::Capability;
 use common::id::{ApplicationId, ApplicationName, NodeId, ServiceName, WorkspaceStub};
@@ -11,7 +13,8 @@ use pacemaker_core::State;
 use pacemaker_core::lookups::previews::preview_source;
 use pacemaker_core::lookups::suitable_nodes::{self, runs_tools};
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::toolchains::servers::{current_major, live_tool, live_toolchain, major_of, request};
+use pacemaker_core::records::definitions::DataSource;
+use pacemaker_core::toolchains::servers::{current_major, live_tool, live_toolchain, major_of, request, server_tools};
 
 use crate::toolchains::newest_installed;
 
@@ -49,8 +52,15 @@ pub fn tool_for_server(state: &State, owner: ApplicationId, service: &ServiceSpe
     }
 
     let kind = server(service.plugin.as_str()).filter(|kind| kind.shared == POSTGRES)?;
+    let installed = newest_installed(state, kind.runtime, ANY);
+    match source_servers(state, owner).and_then(|mut servers| servers.remove(&service.name)) {
+        Some(Some(tool)) => return Some(runnable(state, tool)),
+        Some(None) if installed.is_some() => return None,
+        Some(None) | None => {}
+    }
+
     let tool = Tool::of_runtime(kind.runtime)?;
-    let is_suitable = newest_installed(state, kind.runtime, ANY).is_some_and(|version| {
+    let is_suitable = installed.is_some_and(|version| {
         !tool.has_ended(&version, now) && service.version.is_none_or(|major| version.first() == Some(&major))
     });
     let uses_installed =
@@ -63,6 +73,31 @@ pub fn tool_for_server(state: &State, owner: ApplicationId, service: &ServiceSpe
         is_optional: service.version.is_none() || is_suitable,
         ..request(&service.extensions, service.version.or_else(current_major)?)?
     })
+}
+
+/// The tools of the servers whose data an application is about to get, because it is being undeleted or published.
+/// These servers may have been upgraded since the manifest named a version.
+fn source_servers(state: &State, id: ApplicationId) -> Option<BTreeMap<ServiceName, Option<ToolSpec>>> {
+    match state.transfers().get(&id)?.source {
+        DataSource::Published(original) => Some(server_tools(state, state.applications().get(&original)?)),
+        DataSource::FinalBackups => {
+            let application = state.applications().get(&id)?;
+            let deleted = state.deleted_applications().iter().rfind(|deleted| {
+                deleted.workspace == application.workspace && deleted.name.is_same(application.name.as_str())
+            })?;
+            Some(deleted.servers.clone())
+        }
+        DataSource::Previewed(_) => None,
+    }
+}
+
+/// A tool with its stored toolchain. If no node can run that, the same major version is fetched again.
+fn runnable(state: &State, tool: ToolSpec) -> ToolSpec {
+    let mut nodes = state.node_records().values();
+    if nodes.any(|node| node.takes_instances() && runs_tools(&node.node.description, [&tool])) {
+        return tool;
+    }
+    ToolSpec { toolchain: None, ..tool }
 }
 
 /// The last toolchain that a service's server had in a major version, and the nodes that can run it.
