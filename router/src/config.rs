@@ -8,6 +8,7 @@ use common::id::NodeId;
 use common::network::Network;
 use common::secret::Secret;
 use http::HeaderName;
+use node::liveness::PAUSE_LIMIT;
 use pacemaker_client::Client;
 
 use crate::Error;
@@ -37,6 +38,27 @@ pub struct ApiProxy {
 /// The header that authenticates the router to the local API proxy.
 pub const ROUTER_SECRET_HEADER: HeaderName = HeaderName::from_static("pm-router");
 
+/// The limits on the buffers that protect applications from slow visitors. One application gets a quarter of each limit
+/// but the last.
+#[derive(Clone, Copy, Debug)]
+pub struct BufferLimits {
+    /// The memory of all buffers.
+    pub memory_bytes: u64,
+    /// The size of all their files. A disk with little free space lowers it.
+    pub disk_bytes: u64,
+    /// The number of these files. Lowered at the start if the process may not open as many.
+    pub files: u64,
+    /// The size of the file of one upload or response.
+    pub request_bytes: u64,
+}
+
+impl Default for BufferLimits {
+    /// Enough for 512 slow visitors of one application, and for a video, on a machine with 1 GiB of memory.
+    fn default() -> Self {
+        Self { memory_bytes: 128 << 20, disk_bytes: 8 << 30, files: 2_048, request_bytes: 1 << 30 }
+    }
+}
+
 /// The configuration of a router; [`start()`](crate::start()) validates it before it binds any port.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -45,7 +67,7 @@ pub struct Config {
     /// The ID of the cluster that the node belongs to; tables of other clusters are refused. If empty, the router
     /// adopts the cluster of its first table.
     pub cluster: String,
-    /// The directory of the last routing table and the access log; created if missing.
+    /// The directory of the last routing table, the access log and the files of buffers; created if missing.
     pub data_dir: PathBuf,
     /// The public address; port 0 picks a free port.
     pub listen: SocketAddr,
@@ -70,6 +92,8 @@ pub struct Config {
     /// connections are closed; if all are busy, new ones wait in the kernel's backlog. Lowered at the start if the
     /// process may not open as many files.
     pub connections_max: usize,
+    /// The limits on buffers.
+    pub buffers: BufferLimits,
     /// How long requests in flight may continue after the shutdown has started.
     pub drain_limit: Duration,
     /// How long a request waits for a backend when its route says `hold`.
@@ -80,8 +104,14 @@ pub struct Config {
     pub response_limit: Duration,
     /// How long a client may take to send a request's head, from its first byte; whole seconds.
     pub head_limit: Duration,
+    /// How long a client may send nothing in the middle of a request's body; whole seconds.
+    pub body_limit: Duration,
     /// How long a client may read nothing while a response is waiting for it; whole seconds.
     pub write_limit: Duration,
+    /// How long a tunnel, or a transfer from or to the cluster's API, may pause; whole seconds.
+    pub long_pause_limit: Duration,
+    /// How long a client's machine may leave data unacknowledged before it counts as dead; whole seconds.
+    pub silence_limit: Duration,
     /// How long a client's connection may be idle between requests; whole seconds. Common load balancers close theirs
     /// after a minute, and this limit is longer so that they close first.
     pub idle_limit: Duration,
@@ -104,12 +134,16 @@ impl Config {
             access_log: false,
             trusted_clients: Vec::new(),
             connections_max: DEFAULT_CONNECTIONS_MAX,
+            buffers: BufferLimits::default(),
             drain_limit: Duration::from_secs(10),
             hold_limit: Duration::from_secs(30),
             connect_limit: Duration::from_secs(2),
             response_limit: Duration::from_secs(60),
             head_limit: Duration::from_secs(15),
+            body_limit: Duration::from_secs(60),
             write_limit: Duration::from_secs(60),
+            long_pause_limit: PAUSE_LIMIT.get(),
+            silence_limit: Duration::from_secs(90),
             idle_limit: Duration::from_secs(75),
         }
     }

@@ -13,6 +13,7 @@ pub(crate) mod descriptors;
 pub(crate) mod keyring;
 pub(crate) mod linger;
 pub(crate) mod listen;
+pub(crate) mod pause_watch;
 pub(crate) mod proxy_protocol;
 pub(crate) mod tls;
 pub(crate) mod tracked_socket;

@@ -6,9 +6,9 @@
 //!  clients ──SO_REUSEPORT──────────────────>└── worker n ─┘
 //! ```
 //! Each worker is a thread with its own runtime, listeners and connections. A request stays on the thread that
-//! accepted it, and takes a lock only for the limits in `rules`. The routing table is compiled outside the workers and
-//! swapped atomically. The last table is on disk, so a router serves requests even after a restart without any
-//! pacemaker.
+//! accepted it, and takes a lock only for the limits in `rules` and `buffer`. The routing table is compiled outside the
+//! workers and swapped atomically. The last table is on disk, so a router serves requests even after a restart without
+//! any pacemaker.
 //!
 //! | task | where | input | output |
 //! |---|---|---|---|
@@ -30,9 +30,11 @@
 //! connection is never used for another instance. But when an old table leads to a new connection, nothing shows which
 //! instance accepts it. The table's age is a metric, so a load balancer in front can exclude such a router.
 //!
-//! The router never decides what runs where, and never buffers a body. It changes a body only to compress it.
+//! The router never decides what runs where, and changes a body only to compress it. It buffers a body only to spare
+//! the application a slow visitor (`buffer`).
 
 mod api;
+mod buffer;
 mod config;
 mod connections;
 mod http;
@@ -48,6 +50,8 @@ mod tcp;
 mod upstream;
 mod worker;
 
-pub use crate::config::{ApiProxy, Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, ROUTER_SECRET_HEADER, WORKERS_MAX};
+pub use crate::config::{
+    ApiProxy, BufferLimits, Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, ROUTER_SECRET_HEADER, WORKERS_MAX,
+};
 pub use crate::start::{Error, Running, run, start};
 pub use common::network::{Network, NetworkError};

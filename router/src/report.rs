@@ -104,10 +104,15 @@ fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence:
         .iter()
         .filter_map(|backend| backend.trouble.report(backend.instance, backend.in_flight(), now))
         .collect();
+    let slow_uploads = newest
+        .backends
+        .iter()
+        .filter_map(|backend| Some((backend.instance, backend.trouble.slow_uploads(now)?)))
+        .collect();
 
     RouterReport {
         troubles,
-        slow_uploads: BTreeMap::new(),
+        slow_uploads,
         incarnation,
         sequence,
         routes: applied,

@@ -6,6 +6,7 @@
 //! | | newer tables | the pool, held requests, the acknowledgement |
 //! | | time | closes silent connections, ends stalled responses, sweeps the pool |
 //! | connection | a client | requests to backends |
+//! | read-ahead | a large response | its parts, through a buffer |
 //! | tunnel | an upgraded connection | bytes both ways |
 //! | TCP port | an application's listener | one task for each connection |
 //! | probe | an ejected backend | its re-admission |
@@ -39,9 +40,15 @@ const DRAIN_GRACE: Duration = Duration::from_millis(250);
 /// How often a worker at its limit looks for an idle connection to close, while a new connection waits.
 const SLOT_RETRY: Duration = Duration::from_millis(20);
 
+/// The threads that read and write the files of one worker's buffers. They mostly copy to and from the kernel's cache.
+const FILE_THREADS_MAX: usize = 4;
+
 /// Runs a worker on the current thread until `shared.stop` is cancelled and the worker has drained.
 pub(crate) fn run(shared: Arc<Shared>, index: usize, listeners: Listeners<std::net::TcpListener>) -> io::Result<()> {
-    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(FILE_THREADS_MAX)
+        .build_local(LocalOptions::default())?;
     runtime.block_on(async move {
         let listeners = Listeners {
             http: TcpListener::from_std(listeners.http)?,
@@ -219,7 +226,8 @@ impl WorkerContext {
 
             let timed_out = worker.connections.check(now);
             statistics.connections_timed_out.add(timed_out);
-            let reclaimed = self.bodies.reclaim(now, worker.shared.limits.timeouts.write);
+            self.bodies.read_ahead_of_waiting();
+            let reclaimed = self.bodies.reclaim(now);
             statistics.responses_stalled.add(reclaimed);
 
             worker.pool.sweep(Instant::now());

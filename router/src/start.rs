@@ -16,7 +16,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::buffer::budget::Budget;
+use crate::config::{BufferLimits, Config};
 use crate::connections::activity::ClientTimeouts;
 use crate::connections::certificate_file::CertificateFile;
 use crate::connections::listen::{self, Listeners};
@@ -128,12 +129,14 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         None => (Vec::new(), None),
     };
 
+    let limits = limits(&config, workers);
     let shared = Arc::new(Shared {
         dialer: Dialer::for_role(&config.data_dir),
         tables: Arc::new(tables),
         statistics: (0..workers).map(|_| WorkerStatistics::default()).collect(),
         log,
-        limits: limits(&config, workers),
+        limits,
+        buffers: Arc::new(buffer_budget(&config, limits.connections * workers)),
         trusted_clients: config.trusted_clients.clone(),
         address: address.ip(),
         port: HeaderValue::from(address.port()),
@@ -201,8 +204,8 @@ fn bind(address: SocketAddr, config: &Config) -> Result<(Vec<std::net::TcpListen
     let workers = config.worker_count();
     // The listeners of an older router are only for IPv4.
     host::port::or_ipv4(address, |address| match config.listeners_of {
-        Some(process) => listen::take_over(process, address, workers),
-        None => listen::bind(address, workers),
+        Some(process) => listen::take_over(process, address, workers, config.silence_limit),
+        None => listen::bind(address, workers, config.silence_limit),
     })
     .map_err(|source| Error::Listen { address, source })
 }
@@ -259,9 +262,18 @@ fn limits(config: &Config, workers: usize) -> Limits {
         timeouts: ClientTimeouts {
             head: whole_seconds(config.head_limit),
             idle: whole_seconds(config.idle_limit),
+            body: whole_seconds(config.body_limit),
             write: whole_seconds(config.write_limit),
+            long_pause: whole_seconds(config.long_pause_limit),
+            silence: whole_seconds(config.silence_limit),
         },
     }
+}
+
+/// The budget of the buffers, whose files must leave enough descriptors for this many connections.
+fn buffer_budget(config: &Config, connections: usize) -> Budget {
+    let files = descriptors::max_files(config.buffers.files, connections);
+    Budget::new(config.data_dir.clone(), BufferLimits { files, ..config.buffers })
 }
 
 /// Connections are checked once a second, so the shortest timeout is one second.

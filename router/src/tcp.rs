@@ -16,7 +16,7 @@ use tokio::task::spawn_local;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connections::listen;
-use crate::worker::Worker;
+use crate::worker::{Shared, Worker};
 
 /// The wait after a connection could not be accepted, for lack of room or descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -49,7 +49,7 @@ impl TcpPorts {
                 continue;
             };
             let is_first_attempt = !shared_listeners.contains_key(&port);
-            match share_listener(shared_listeners.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
+            match share_listener(shared, shared_listeners.entry(port).or_default(), port) {
                 Ok(listener) => {
                     let task = accept(Rc::clone(worker), listener, port, Rc::clone(&self.sockets));
                     entry.insert(AbortOnDropHandle::new(spawn_local(task)));
@@ -64,10 +64,18 @@ impl TcpPorts {
 }
 
 /// Duplicates the listener of a port, and opens it first if no other worker has.
-fn share_listener(shared_listener: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
+fn share_listener(
+    shared: &Shared,
+    shared_listener: &mut Option<std::net::TcpListener>,
+    port: u16,
+) -> io::Result<TcpListener> {
+    let address = SocketAddr::new(shared.address, port);
+    let silence_limit = Duration::from_secs(shared.limits.timeouts.silence.into());
+    let bind = |address| listen::bind(address, 1, silence_limit);
+
     let listener = match shared_listener {
         Some(listener) => listener,
-        None => shared_listener.insert(host::port::or_ipv4(address, |address| listen::bind(address, 1))?.0.remove(0)),
+        None => shared_listener.insert(host::port::or_ipv4(address, bind)?.0.remove(0)),
     };
     TcpListener::from_std(listener.try_clone()?)
 }

@@ -1,6 +1,7 @@
 //! The state of one worker: its table, connection pool, client connections and counters.
 //!
-//! Workers share only the tables, the counts of requests in flight, and the limits of routes that have some.
+//! Workers share only the tables, the counts of requests in flight, the budget of buffers, and the limits of routes
+//! that have some.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -18,6 +19,7 @@ use rustls::ServerConfig;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::buffer::budget::Budget;
 use crate::connections::activity::{ClientTimeouts, Clock};
 use crate::connections::client::{Scheme, WatchedConnection};
 use crate::connections::tls::Tls;
@@ -36,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) statistics: Box<[WorkerStatistics]>,
     pub(crate) log: Option<AccessLog>,
     pub(crate) limits: Limits,
+    pub(crate) buffers: Arc<Budget>,
     pub(crate) dialer: Dialer,
     pub(crate) trusted_clients: Vec<Network>,
     /// The public address, on which the TCP ports of applications are opened too.

@@ -12,8 +12,6 @@ use common::time::Span;
 
 use crate::http::bypass::Bypass;
 
-/// The longest time between two reads of a request body that a backend is waiting for.
-pub(crate) const BODY_LIMIT_SECONDS: u32 = 60;
 /// The longest time that a closing connection may take to flush its output.
 const FLUSH_LIMIT_SECONDS: u32 = 600;
 
@@ -23,8 +21,6 @@ const DRAIN_GRACE_SECONDS: u32 = 1;
 /// A client that has been idle for this long is unlikely to send its next request soon.
 const REST_SECONDS: u32 = 2;
 
-/// A tunnel that has been idle for this long wastes two descriptors.
-const TUNNEL_IDLE_LIMIT: Duration = Duration::from_hours(1);
 /// The interval between checks for an idle tunnel.
 const TUNNEL_IDLE_CHECK: Duration = Duration::from_secs(60);
 
@@ -57,8 +53,14 @@ pub(crate) struct ClientTimeouts {
     pub(crate) head: u32,
     /// Between requests.
     pub(crate) idle: u32,
+    /// Between two reads of a request body that the router is waiting for.
+    pub(crate) body: u32,
     /// Between two writes to a client that reads slowly.
     pub(crate) write: u32,
+    /// Replaces the last three for a client that [may pause](Activity::allow_long_pauses).
+    pub(crate) long_pause: u32,
+    /// Without any answer from the client's machine.
+    pub(crate) silence: u32,
 }
 
 /// What a connection was doing when it timed out.
@@ -86,6 +88,7 @@ pub(crate) struct Activity {
     /// The HTTP server holds no part of the next request.
     is_between_requests: AtomicBool,
     is_multiplexed: AtomicBool,
+    may_pause: AtomicBool,
     last_bytes: AtomicU32,
     written: AtomicU64,
     /// The response was cut off, so closing the connection must not look like its end.
@@ -104,6 +107,7 @@ impl Activity {
             has_sent: AtomicBool::new(false),
             is_between_requests: AtomicBool::new(false),
             is_multiplexed: AtomicBool::new(false),
+            may_pause: AtomicBool::new(false),
             last_bytes: AtomicU32::new(now),
             written: AtomicU64::new(0),
             is_aborted: AtomicBool::new(false),
@@ -123,6 +127,38 @@ impl Activity {
         self.read_deadline.store(NO_DEADLINE, Ordering::Relaxed);
         let requests = self.requests.load(Ordering::Relaxed);
         self.requests.store(requests.wrapping_add(1), Ordering::Relaxed);
+        if requests == 0 {
+            self.may_pause.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Lets the client pause for long, until it starts a request while none is in progress. That includes the time
+    /// after the response, whose end may still be waiting in hyper or in the socket.
+    pub(crate) fn allow_long_pauses(&self) {
+        self.may_pause.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_pause(&self) -> bool {
+        self.may_pause.load(Ordering::Relaxed)
+    }
+
+    /// The seconds for which the client may read nothing.
+    pub(crate) fn write_limit(&self) -> u32 {
+        self.pause_limit(self.limits.write)
+    }
+
+    /// How long a visitor may pause in the middle of a request's body.
+    pub(crate) fn usual_body_limit(&self) -> Duration {
+        Duration::from_secs(self.limits.body.into())
+    }
+
+    /// How long the client's machine may answer nothing, even during a long pause.
+    pub(crate) fn silence_limit(&self) -> Duration {
+        Duration::from_secs(self.limits.silence.into())
+    }
+
+    fn pause_limit(&self, usual: u32) -> u32 {
+        if self.may_pause() { self.limits.long_pause } else { usual }
     }
 
     /// Called when the response was handed to hyper, or the request was abandoned.
@@ -130,14 +166,14 @@ impl Activity {
         let requests = self.requests.load(Ordering::Relaxed).saturating_sub(1);
         self.requests.store(requests, Ordering::Relaxed);
         if requests == 0 {
-            self.read_deadline.store(self.deadline_in(self.limits.idle), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(self.pause_limit(self.limits.idle)), Ordering::Relaxed);
         }
     }
 
-    /// Called when a backend waits for more of a request's body.
+    /// Called when the router waits for more of a request's body.
     pub(crate) fn on_body_pending(&self) {
         if self.read_deadline.load(Ordering::Relaxed) == NO_DEADLINE {
-            self.read_deadline.store(self.deadline_in(BODY_LIMIT_SECONDS), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(self.pause_limit(self.limits.body)), Ordering::Relaxed);
         }
     }
 
@@ -237,9 +273,9 @@ impl Activity {
         self.clock.now().saturating_sub(self.last_bytes.load(Ordering::Relaxed))
     }
 
-    /// Resolves when no byte has passed through a tunnel for `limit`, or by default for an hour.
+    /// Resolves when no byte has passed through a tunnel for `limit`, or by default for a long pause.
     pub(crate) async fn until_idle(&self, limit: Option<Span>) {
-        let limit = limit.map_or(TUNNEL_IDLE_LIMIT, Span::duration);
+        let limit = limit.map_or_else(|| Duration::from_secs(self.limits.long_pause.into()), Span::duration);
         let mut interval = tokio::time::interval(TUNNEL_IDLE_CHECK.min(limit));
         while u64::from(self.seconds_since_bytes()) < limit.as_secs().max(1) {
             interval.tick().await;
@@ -283,7 +319,7 @@ impl Activity {
 
     pub(crate) fn on_write_blocked(&self) {
         if self.write_deadline.load(Ordering::Relaxed) == NO_DEADLINE {
-            self.write_deadline.store(self.deadline_in(self.limits.write), Ordering::Relaxed);
+            self.write_deadline.store(self.deadline_in(self.write_limit()), Ordering::Relaxed);
         }
     }
 }
@@ -292,7 +328,8 @@ impl Activity {
 mod tests {
     use super::*;
 
-    const LIMITS: ClientTimeouts = ClientTimeouts { head: 15, idle: 75, write: 60 };
+    const LIMITS: ClientTimeouts =
+        ClientTimeouts { head: 15, idle: 75, body: 60, write: 60, long_pause: 3_600, silence: 90 };
 
     fn activity() -> (Arc<Clock>, Activity) {
         let clock = Arc::new(Clock::new());
@@ -359,11 +396,11 @@ mod tests {
         activity.on_request(http::Version::HTTP_11);
         activity.on_body_pending();
 
-        assert_eq!(expired_after(&clock, &activity, BODY_LIMIT_SECONDS), None);
+        assert_eq!(expired_after(&clock, &activity, LIMITS.body), None);
         activity.on_body_received();
         assert_eq!(expired_after(&clock, &activity, 1), None);
         activity.on_body_pending();
-        assert_eq!(expired_after(&clock, &activity, BODY_LIMIT_SECONDS + 1), Some(TimeoutKind::Stalled));
+        assert_eq!(expired_after(&clock, &activity, LIMITS.body + 1), Some(TimeoutKind::Stalled));
     }
 
     #[test]
@@ -376,6 +413,26 @@ mod tests {
         assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
         activity.on_write(1);
         assert_eq!(expired_after(&clock, &activity, 1), None);
+    }
+
+    #[test]
+    fn long_pauses_are_allowed_until_the_next_request() {
+        let (clock, activity) = activity();
+        activity.on_request(http::Version::HTTP_11);
+        activity.allow_long_pauses();
+        activity.on_body_pending();
+        activity.on_write_blocked();
+
+        assert_eq!(expired_after(&clock, &activity, LIMITS.long_pause), None);
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
+
+        activity.on_write(1);
+        activity.on_request_end();
+        assert_eq!(expired_after(&clock, &activity, LIMITS.long_pause), None, "the socket may hold the end");
+
+        activity.on_request(http::Version::HTTP_11);
+        activity.on_write_blocked();
+        assert_eq!(expired_after(&clock, &activity, LIMITS.write + 1), Some(TimeoutKind::Stalled));
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Handshake {
             return Self::Pending(Box::pin(establish(Rc::clone(worker), activity, accepted)));
         }
 
-        let socket = ClientSocket::Plain(TrackedSocket { stream: accepted.stream, activity });
+        let socket = ClientSocket::Plain(TrackedSocket::new(accepted.stream, activity));
         Self::Done(ReadyClient::new(worker, Peer { remote, scheme }, socket, Vec::new()))
     }
 }
@@ -141,7 +141,7 @@ async fn try_establish(
     if scheme == Scheme::Https && !begins_with_tls(&stream, &buffered).await? {
         scheme = Scheme::HttpOnHttpsPort;
     }
-    let tracked = TrackedSocket { stream, activity };
+    let tracked = TrackedSocket::new(stream, activity);
     let socket = match scheme {
         Scheme::Http | Scheme::HttpOnHttpsPort => ClientSocket::Plain(tracked),
         Scheme::Https => tls_handshake(worker, tracked).await?,

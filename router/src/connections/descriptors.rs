@@ -11,6 +11,8 @@ use rustix::process::{Resource, getrlimit};
 /// Descriptors for everything but clients and their requests: the process's other roles, listeners, runtimes, logs,
 /// and idle connections to backends.
 const RESERVED_DESCRIPTORS: u64 = 512;
+/// The part of that reserve which buffers may use, so that they get files even if the limit is low.
+const RESERVED_FOR_BUFFERS: u64 = 128;
 
 /// Returns how many of the `wanted` client connections the process has descriptors for.
 pub(crate) fn max_connections(wanted: usize) -> usize {
@@ -34,6 +36,15 @@ fn cap_to_limit(wanted: usize, soft: Option<u64>) -> usize {
     };
     let pairs = soft.saturating_sub(RESERVED_DESCRIPTORS) / 2;
     wanted.min(usize::try_from(pairs).unwrap_or(usize::MAX)).max(1)
+}
+
+/// Returns how many of the `wanted` files of buffers the process can open next to this many client connections.
+pub(crate) fn max_files(wanted: u64, connections: usize) -> u64 {
+    let Some(soft) = getrlimit(Resource::Nofile).current else {
+        return wanted;
+    };
+    let unused = soft.saturating_sub(RESERVED_DESCRIPTORS + 2 * connections as u64);
+    wanted.min(unused + RESERVED_FOR_BUFFERS)
 }
 
 /// True if the process or the whole system has run out of descriptors.

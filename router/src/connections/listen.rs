@@ -13,11 +13,8 @@ const BACKLOG: i32 = 4096;
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 /// The time between keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Unanswered probes after which the connection is closed.
+/// Unanswered probes after which the connection is closed. All probes together take the default limit on silence.
 const KEEPALIVE_RETRIES: u32 = 3;
-/// How long sent data may stay unacknowledged. The keepalive probes take the same time in total, and the router's own
-/// timeout for slow readers is shorter.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(90);
 
 /// The listeners of one worker.
 #[derive(Debug)]
@@ -34,33 +31,43 @@ impl<L> Listeners<L> {
     }
 }
 
-/// Binds `count` listeners to `address`; with port 0, all use the same free port.
-pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
+/// Binds `count` listeners to `address`; with port 0, all use the same free port. The kernel ends a
+/// connection whose client accepts no data for `silence_limit`.
+pub(crate) fn bind(
+    address: SocketAddr,
+    count: usize,
+    silence_limit: Duration,
+) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
     // This fails if another process listens there: with `SO_REUSEPORT` alone, the two would share the clients.
     let reservation = host::port::Reservation::new(address)?;
     let address = reservation.address();
-    let mut listeners = vec![bind_listener(address)?];
+    let mut listeners = vec![bind_listener(address, silence_limit)?];
     for _ in 1..count {
-        listeners.push(bind_listener(address)?);
+        listeners.push(bind_listener(address, silence_limit)?);
     }
     Ok((listeners, address))
 }
 
 /// Takes over the listeners on `address` that a process holds, and binds those that are missing.
-pub(crate) fn take_over(process: u32, address: SocketAddr, count: usize) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
+pub(crate) fn take_over(
+    process: u32,
+    address: SocketAddr,
+    count: usize,
+    silence_limit: Duration,
+) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
     let mut listeners = host::listeners_of(process, |local| local == address)?;
     if listeners.is_empty() {
-        return bind(address, count);
+        return bind(address, count, silence_limit);
     }
 
     listeners.truncate(count);
     while listeners.len() < count {
-        listeners.push(bind_listener(address)?);
+        listeners.push(bind_listener(address, silence_limit)?);
     }
     Ok((listeners, address))
 }
 
-fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_listener(address: SocketAddr, silence_limit: Duration) -> io::Result<TcpListener> {
     let socket = host::port::socket(address)?;
     socket.set_reuse_port(true)?;
 
@@ -72,7 +79,7 @@ fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
             .with_interval(KEEPALIVE_INTERVAL)
             .with_retries(KEEPALIVE_RETRIES),
     )?;
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+    socket.set_tcp_user_timeout(Some(silence_limit))?;
 
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
@@ -84,9 +91,11 @@ fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
 mod tests {
     use super::*;
 
+    const SILENCE_LIMIT: Duration = Duration::from_secs(90);
+
     #[test]
     fn accepted_sockets_notice_a_client_that_has_vanished() {
-        let (listeners, address) = bind(SocketAddr::from(([127, 0, 0, 1], 0)), 1).unwrap();
+        let (listeners, address) = bind(SocketAddr::from(([127, 0, 0, 1], 0)), 1, SILENCE_LIMIT).unwrap();
         let _client = std::net::TcpStream::connect(address).unwrap();
         listeners[0].set_nonblocking(false).unwrap();
         let (accepted, _) = listeners[0].accept().unwrap();
@@ -97,18 +106,18 @@ mod tests {
         assert_eq!(socket.tcp_keepalive_time().unwrap(), KEEPALIVE_IDLE);
         assert_eq!(socket.tcp_keepalive_interval().unwrap(), KEEPALIVE_INTERVAL);
         assert_eq!(socket.tcp_keepalive_retries().unwrap(), KEEPALIVE_RETRIES);
-        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(UNACKNOWLEDGED_MAX));
+        assert_eq!(socket.tcp_user_timeout().unwrap(), Some(SILENCE_LIMIT));
     }
 
     #[test]
     fn all_listeners_share_the_port_that_the_first_got() {
-        let (listeners, address) = bind(SocketAddr::from(([127, 0, 0, 1], 0)), 3).unwrap();
+        let (listeners, address) = bind(SocketAddr::from(([127, 0, 0, 1], 0)), 3, SILENCE_LIMIT).unwrap();
 
         assert_eq!(listeners.len(), 3);
         assert_ne!(address.port(), 0);
         for listener in &listeners {
             assert_eq!(listener.local_addr().unwrap(), address);
         }
-        assert_eq!(bind(address, 1).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(bind(address, 1, SILENCE_LIMIT).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

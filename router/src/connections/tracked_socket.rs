@@ -11,37 +11,62 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::connections::activity::Activity;
+use crate::connections::pause_watch::PauseWatch;
 
 /// A client's socket that records when data is sent, and when the client stops reading.
 #[derive(Debug)]
-pub(crate) struct TrackedSocket<S = TcpStream> {
-    pub(crate) stream: S,
+pub(crate) struct TrackedSocket {
+    pub(crate) stream: TcpStream,
     pub(crate) activity: Arc<Activity>,
+    /// Set after a write to a client that may pause, until the client has caught up.
+    pause_watch: Option<Box<PauseWatch>>,
 }
 
-impl<S> TrackedSocket<S> {
-    fn record_write(&self, result: &Poll<io::Result<usize>>) {
-        match result {
+impl TrackedSocket {
+    pub(crate) fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
+        Self { stream, activity, pause_watch: None }
+    }
+
+    fn record_write(&mut self, result: Poll<io::Result<usize>>, ctx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        match &result {
             Poll::Ready(result) => {
                 let length = result.as_ref().map_or(0, |length| *length);
                 self.activity.on_write(length);
             }
             Poll::Pending => self.activity.on_write_blocked(),
         }
+
+        if self.activity.may_pause() && self.pause_watch.is_none() {
+            self.pause_watch = Some(PauseWatch::start(self.activity.silence_limit()));
+        }
+        self.watch_pause(ctx)?;
+        result
+    }
+
+    fn watch_pause(&mut self, ctx: &mut Context<'_>) -> io::Result<()> {
+        if let Some(watch) = &mut self.pause_watch
+            && !watch.check(&self.stream, ctx)?
+        {
+            self.pause_watch = None;
+        }
+        Ok(())
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
+impl AsyncRead for TrackedSocket {
     fn poll_read(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(ctx, buffer)
+        let result = Pin::new(&mut self.stream).poll_read(ctx, buffer);
+        if result.is_pending() {
+            self.watch_pause(ctx)?;
+        }
+        result
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedSocket<S> {
+impl AsyncWrite for TrackedSocket {
     fn poll_write(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(ctx, bytes);
-        self.record_write(&result);
-        result
+        self.record_write(result, ctx)
     }
 
     fn poll_write_vectored(
@@ -50,8 +75,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedSocket<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write_vectored(ctx, slices);
-        self.record_write(&result);
-        result
+        self.record_write(result, ctx)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -17,7 +17,8 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 
 use crate::connections::activity::Activity;
-use crate::http::body::{BodyError, ResponseBody};
+use crate::http::backend_body::BodyError;
+use crate::http::body::ResponseBody;
 
 /// A connection that carries at least this much within one timeout is slow, not stalled: its streams share it, and
 /// each waits for its turn. This is how much hyper buffers per stream.
@@ -83,10 +84,20 @@ impl ClientBody {
 }
 
 impl BodyRegistry {
-    /// Reclaims the bodies that clients have not read from for `limit` seconds; returns their number.
-    pub(crate) fn reclaim(&self, now: u32, limit: u32) -> u64 {
+    /// Starts to read ahead of clients that keep a body waiting. With a small window, they could take minutes for the
+    /// bytes after which a body starts by itself.
+    pub(crate) fn read_ahead_of_waiting(&self) {
+        for state in self.borrowed.borrow().values().filter(|state| state.wait.get().is_some()) {
+            if let Some(body) = state.body.borrow_mut().as_mut() {
+                body.read_ahead();
+            }
+        }
+    }
+
+    /// Reclaims the bodies that clients have not read from for too long; returns their number.
+    pub(crate) fn reclaim(&self, now: u32) -> u64 {
         let stalled: Vec<Rc<BorrowState>> =
-            self.borrowed.borrow().values().filter(|state| state.is_stalled(now, limit)).map(Rc::clone).collect();
+            self.borrowed.borrow().values().filter(|state| state.is_stalled(now)).map(Rc::clone).collect();
         for state in &stalled {
             drop(state.body.borrow_mut().take());
         }
@@ -114,11 +125,11 @@ impl Wait {
 }
 
 impl BorrowState {
-    fn is_stalled(&self, now: u32, limit: u32) -> bool {
+    fn is_stalled(&self, now: u32) -> bool {
         let Some(wait) = self.wait.get() else {
             return false;
         };
-        self.wait.set(wait.at(now, limit, self.activity.written()));
+        self.wait.set(wait.at(now, self.activity.write_limit(), self.activity.written()));
         self.wait.get().is_none()
     }
 }

@@ -10,6 +10,7 @@
 
 mod admission;
 mod backends;
+mod collection;
 mod outgoing;
 mod own;
 mod prepared;
@@ -26,15 +27,16 @@ use bytes::Bytes;
 use common::time::Span;
 use http::header::{CONNECTION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 
 use crate::connections::client::Client;
+use crate::http::backend_body::BackendBody;
 use crate::http::body::ResponseBody;
 use crate::http::borrowed::{BodyRegistry, ClientBody};
 use crate::http::file_cache::PartialFile;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
-use crate::http::{answer, headers};
+use crate::http::{answer, headers, read_ahead};
 use crate::upstream::backend::Backend;
 use crate::upstream::exchange::{BackendConnection, SendFailure, Sent, WaitOutcome};
 use crate::worker::Worker;
@@ -70,10 +72,10 @@ pub(crate) fn serve(
     };
 
     async move {
-        // Admit: apply the rules of the hostname, if it has any.
+        // Admit: apply the rules of the hostname, and collect the upload.
         if local_response.is_none()
             && let Ok(prepared) = &mut prepared
-            && worker.with_table(|table| table.lookup_with_rules(prepared.hostname.as_str()).is_some())
+            && admission::is_needed(&worker, prepared)
         {
             local_response = Box::pin(admission::admit(&worker, &mut record, prepared)).await;
         }
@@ -208,8 +210,7 @@ fn outcome_of(
             return Ok(Outcome::Tunnel(response, tunnel));
         }
         (ResponseSource::Backend(backend_response, cache_copy), _) => {
-            let idle_limit = record.timeouts().idle.map(Span::duration);
-            respond(backend_response, &prepared.outgoing, idle_limit, cache_copy)?
+            respond(backend_response, &prepared.outgoing, record, cache_copy)?
         }
         (ResponseSource::Cache(response), _) => response.map(ResponseBody::text),
     };
@@ -267,7 +268,15 @@ async fn exchange(
 
         if let Some(proxy_secret) = record.proxy_secret() {
             prepared.outgoing.add_proxy_secret(proxy_secret.clone());
+            // The reader of `pm logs` or of an export may pause, and so may the program that feeds an import.
+            record.client().activity.allow_long_pauses();
         }
+        if let Some(in_flight) = record.in_flight()
+            && prepared.outgoing.upload.is_some()
+        {
+            collection::count_if_streamed(worker, prepared, in_flight);
+        }
+
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
             Ok(backend_response) => {
                 let file_key = || prepared.outgoing.file_key(record);
@@ -426,7 +435,7 @@ fn decide_retry(outgoing: &mut OutgoingRequest, mut failure: SendFailure, failed
 fn respond(
     backend_response: BackendResponse,
     outgoing: &OutgoingRequest,
-    idle_limit: Option<Duration>,
+    record: &Record,
     cache_copy: Option<Box<PartialFile>>,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let BackendResponse { response, mut connection } = backend_response;
@@ -437,11 +446,12 @@ fn respond(
 
     let mut should_close = false;
     if let Some(upload) = &outgoing.upload
-        && !upload.is_complete.get()
+        && !upload.is_forwarded()
     {
         // A backend that closes its connection will not read the rest of the request, and the client should know.
-        should_close =
+        let is_backend_done =
             upload.has_ended.get() || parts.version < Version::HTTP_11 || headers::wants_close(&parts.headers);
+        should_close = is_backend_done && !upload.is_complete.get();
         connection.detach();
     }
 
@@ -450,5 +460,12 @@ fn respond(
         parts.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     parts.version = Version::HTTP_11;
-    Ok(Response::from_parts(parts, ResponseBody::backend(body, connection, idle_limit, cache_copy)))
+
+    let may_be_large = body.size_hint().upper().is_none_or(|length| length > read_ahead::DIRECT_BYTES);
+    let idle_limit = record.timeouts().idle.map(Span::duration);
+    let mut body = ResponseBody::backend(BackendBody::new(body, connection, idle_limit, cache_copy));
+    if may_be_large && read_ahead::is_wanted(record, &parts.headers) {
+        body.allow_reading_ahead();
+    }
+    Ok(Response::from_parts(parts, body))
 }

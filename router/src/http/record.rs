@@ -13,8 +13,9 @@ use hyper::body::Body;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connections::client::Client;
+use crate::http::read_ahead::BackendTurn;
 use crate::http::refusal::Refusal;
-use crate::http::upload::{Progress, Upload};
+use crate::http::streamed_body::{Progress, Upload};
 use crate::statistics::RouteStatistics;
 use crate::statistics::access_log::Line;
 use crate::statistics::tally::FinishedRequest;
@@ -160,6 +161,12 @@ impl Record {
         self.in_flight = Some(in_flight);
     }
 
+    /// Gives up what the request occupies at its backend, to the task that reads the response ahead.
+    pub(crate) fn hand_over_turn(&mut self) -> Option<BackendTurn> {
+        let in_flight = self.in_flight.as_mut()?.hand_over();
+        Some(BackendTurn { worker: Rc::clone(&self.worker), in_flight, _permit: self.permit.take() })
+    }
+
     pub(crate) fn client(&self) -> Rc<Client> {
         Rc::clone(&self.client)
     }
@@ -274,6 +281,10 @@ impl Record {
         self.release_slot();
     }
 
+    pub(crate) fn bytes_out(&self) -> u64 {
+        self.bytes_out
+    }
+
     pub(crate) fn add_bytes_out(&mut self, length: usize) {
         self.bytes_out += u64::try_from(length).unwrap_or(0);
     }
@@ -281,7 +292,7 @@ impl Record {
     /// Called when a tunnel has ended, with the bytes of each direction.
     pub(crate) fn on_tunnel_end(&mut self, from_client: u64, from_backend: u64) {
         let upload = Upload::default();
-        upload.progress.set(Progress { bytes: from_client, is_awaited: false });
+        upload.progress.set(Progress { bytes: from_client, ..Progress::default() });
         self.upload = Some(Rc::new(upload));
         self.bytes_out = from_backend;
     }

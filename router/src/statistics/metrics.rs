@@ -12,6 +12,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::exemplar::Exemplar;
 use prometheus_client::registry::Registry;
 
+use crate::buffer::budget::Budget;
 use crate::connections::keyring::Keyring;
 use crate::http::refusal::Refusal;
 use crate::statistics::{BUCKETS, Counter, RouteCounters, RouteLabels, RouteStatistics, WorkerStatistics};
@@ -66,6 +67,7 @@ impl Collector for Workers {
         encode_refusals(&mut encoder, &shared.statistics)?;
         encode_workers(&mut encoder, shared)?;
         encode_levels(&mut encoder, shared)?;
+        encode_buffers(&mut encoder, &shared.buffers)?;
         encode_table(&mut encoder, shared)?;
         encode_certificates(&mut encoder, &shared.tls.current())
     }
@@ -216,6 +218,20 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
         write_gauge(encoder, name, help, value)?;
     }
     Ok(())
+}
+
+fn encode_buffers(encoder: &mut DescriptorEncoder<'_>, budget: &Budget) -> Result<(), fmt::Error> {
+    write_gauge(encoder, "buffer_memory_bytes", "Memory of the buffers for slow visitors", budget.memory.used())?;
+    write_gauge(encoder, "buffer_disk_bytes", "Disk space of the buffers for slow visitors", budget.disk.used())?;
+    write_gauge(encoder, "buffer_files", "Files of the buffers for slow visitors", budget.files.used())?;
+
+    let metric = encoder.encode_descriptor(
+        "buffer_limits_reached",
+        "Bodies that were streamed because their buffer had reached a limit",
+        None,
+        MetricType::Counter,
+    )?;
+    write_counter(metric, budget.limits_reached())
 }
 
 fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {

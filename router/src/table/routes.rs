@@ -28,6 +28,10 @@ pub(crate) struct CompiledRoute {
     /// There is no backend because the application's data is missing.
     pub(crate) is_data_missing: bool,
     pub(crate) timeouts: TimeoutsSpec,
+    /// The instances speak HTTP/1.1, and neither HTTP/2 nor another protocol.
+    pub(crate) speaks_http1: bool,
+    /// Uploads are collected before a backend is chosen.
+    pub(crate) buffers_uploads: bool,
     pub(crate) statistics: Arc<RouteStatistics>,
     /// Plain HTTP requests are redirected to HTTPS.
     redirects: bool,
@@ -52,6 +56,11 @@ pub(crate) struct CompiledWeight {
 }
 
 impl CompiledRoute {
+    /// True for the route to the cluster's API.
+    pub(crate) fn is_api(&self) -> bool {
+        self.proxy_secret.is_some()
+    }
+
     /// The route of this hostname for a visitor who has drawn this number.
     pub(crate) fn for_bucket(self: &Arc<Self>, bucket: u64) -> &Arc<Self> {
         match &self.weighted {

@@ -13,6 +13,7 @@ use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
+use tokio_util::io::InspectWriter;
 
 use crate::connections::activity::Activity;
 use crate::connections::client_socket::ClientSocket;
@@ -36,14 +37,15 @@ pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerCon
     maintenance::check(&rules.spec.restrictions, remote.ip()).map_err(refusal_error)?;
     rules.limiter.count(remote.ip(), Instant::now()).map_err(refusal_error)?;
 
-    // Both sockets note what is written to them, which covers all traffic in both directions.
+    // What is written to either socket is noted, which covers all traffic in both directions.
     let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.timeouts));
-    let tracked = |stream| TrackedSocket { stream, activity: Arc::clone(&activity) };
+    activity.allow_long_pauses();
+    let socket = TrackedSocket::new(stream, Arc::clone(&activity));
     let mut client = if service.tls {
-        let handshake = tls_handshake(worker, route.application, tracked(stream), tls);
+        let handshake = tls_handshake(worker, route.application, socket, tls);
         timeout(Duration::from_secs(limits.timeouts.head.into()), handshake).await??
     } else {
-        ClientSocket::Plain(tracked(stream))
+        ClientSocket::Plain(socket)
     };
 
     let started = Instant::now();
@@ -55,7 +57,7 @@ pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerCon
     }
     backend.flush().await?;
 
-    let mut backend = TrackedSocket { stream: backend, activity: Arc::clone(&activity) };
+    let mut backend = InspectWriter::new(backend, |bytes| activity.on_write(bytes.len()));
     let copied = tokio::select! {
         copied = copy_bidirectional(&mut client, &mut backend) => copied,
         () = activity.until_idle(route.timeouts.idle) => Err(io::ErrorKind::TimedOut.into()),

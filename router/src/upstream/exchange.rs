@@ -25,19 +25,15 @@ use pin_project_lite::pin_project;
 use tokio::task::coop::{Unconstrained, unconstrained};
 use tokio::time::{Instant, Sleep};
 
-use crate::connections::activity::BODY_LIMIT_SECONDS;
 use crate::http::intake::{HEAD_MAX_BYTES, LINES_MAX};
-use crate::http::upload::{Progress, RequestBody, Upload};
+use crate::http::request_body::RequestBody;
+use crate::http::streamed_body::{Progress, Upload};
 use crate::upstream::backend_stream::{BackendStream, StreamState};
 use crate::upstream::http2::Http2Connection;
 
 /// How often a request without a response checks whether its backend is still trusted. Longer than the check that
 /// follows, and short compared to a client's patience.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How long a client may pause in the middle of a request body. With HTTP/1, the connection's own timeout comes first;
-/// with HTTP/2, other requests keep the connection alive.
-const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(BODY_LIMIT_SECONDS as u64);
 
 /// Why a request got no response.
 pub(crate) type SendFailure = hyper::client::conn::TrySendError<Request<RequestBody>>;
@@ -280,7 +276,7 @@ where
             let now = Instant::now();
             *this.deadline = now + *this.limit;
             if this.progress.is_awaited {
-                *this.deadline += UPLOAD_IDLE_TIMEOUT;
+                *this.deadline += upload.pause_limit;
             }
             let next_check = now + CHECK_INTERVAL.min(*this.limit);
             this.timer.as_mut().reset(next_check);
@@ -306,7 +302,7 @@ where
 fn builder() -> Builder {
     let mut builder = Builder::new();
     builder
-        // This also limits how much is read ahead of a slow client.
+        // This also limits the size of each part of a body.
         .max_buf_size(HEAD_MAX_BYTES)
         .max_headers(LINES_MAX)
         .allow_spaces_after_header_name_in_responses(true)

@@ -9,7 +9,7 @@ use node::dialer::Stream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::http::intake::HEAD_MAX_BYTES;
-use crate::http::upload::RequestBody;
+use crate::http::request_body::RequestBody;
 
 /// The flow control window of a response, which limits what is buffered for a slow client.
 const WINDOW_BYTES: u32 = 256 * 1024;

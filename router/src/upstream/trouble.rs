@@ -17,6 +17,10 @@ const FAILURE_RETENTION: Duration = Duration::from_secs(60);
 const WAITING_MIN: u64 = 10;
 /// The silence after which other backends are preferred.
 const AVOIDED_AFTER: Duration = Duration::from_secs(5);
+/// The silence after which streamed uploads are blamed for the requests that wait behind them.
+const HELD_AFTER: Duration = Duration::from_secs(5);
+/// The time for which such uploads are reported, so that `pm why` still names them when a user has noticed.
+const UPLOAD_RETENTION: Duration = Duration::from_mins(10);
 /// The limits on the sample of failed paths: the number of paths, and the length of each path.
 const PATHS_MAX: usize = 5;
 const PATH_MAX_BYTES: usize = 200;
@@ -38,6 +42,11 @@ struct History {
     silent_since: Option<Instant>,
     timeouts: u64,
     paths: VecDeque<String>,
+    /// The streamed uploads in flight, and how many of them are among `open`.
+    uploads: u64,
+    open_uploads: u64,
+    /// When uploads last kept other requests waiting, and their number.
+    last_hold: Option<(Instant, u64)>,
 }
 
 impl Trouble {
@@ -66,6 +75,21 @@ impl Trouble {
         }
     }
 
+    /// Counts the start of a streamed upload.
+    pub(crate) fn start_upload(&self) {
+        self.history.lock().uploads += 1;
+    }
+
+    pub(crate) fn end_upload(&self) {
+        self.history.lock().uploads -= 1;
+    }
+
+    /// The number of uploads that have recently kept other requests waiting, as [`report`](Self::report) has found.
+    pub(crate) fn slow_uploads(&self, now: Instant) -> Option<u64> {
+        let (at, uploads) = self.history.lock().last_hold?;
+        (now.duration_since(at) <= UPLOAD_RETENTION).then_some(uploads)
+    }
+
     /// True while requests should go to other backends, if there are any.
     pub(crate) fn is_avoided(&self) -> bool {
         self.is_avoided.load(Ordering::Relaxed)
@@ -81,6 +105,7 @@ impl Trouble {
         }
         if self.has_answered.swap(false, Ordering::Relaxed) {
             history.open = in_flight;
+            history.open_uploads = history.uploads;
             history.timeouts = 0;
         }
 
@@ -89,6 +114,12 @@ impl Trouble {
         history.silent_since = if unanswered > 0 { history.silent_since.or(Some(now)) } else { None };
         let silent_for = history.silent_since.map(|since| now.duration_since(since)).unwrap_or_default();
         self.is_avoided.store(history.timeouts >= 3 && silent_for >= AVOIDED_AFTER, Ordering::Relaxed);
+
+        history.open_uploads = history.open_uploads.min(history.uploads);
+        let are_others_waiting = unanswered > history.uploads - history.open_uploads;
+        if history.uploads > 0 && are_others_waiting && silent_for >= HELD_AFTER {
+            history.last_hold = Some((now, history.uploads));
+        }
 
         (history.last_failure.is_some() || unanswered >= WAITING_MIN).then(|| InstanceTrouble {
             instance,
@@ -102,6 +133,26 @@ impl Trouble {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slow_upload_is_reported_only_if_another_request_waits_behind_it() {
+        let trouble = Trouble::default();
+        let start = Instant::now();
+        let slow_uploads = |seconds, in_flight| {
+            let now = start + Duration::from_secs(seconds);
+            trouble.report(InstanceId(1), in_flight, now);
+            trouble.slow_uploads(now)
+        };
+
+        trouble.start_upload();
+        assert_eq!([slow_uploads(0, 1), slow_uploads(10, 1)], [None, None]);
+
+        trouble.record_answer();
+        assert_eq!([slow_uploads(11, 1), slow_uploads(12, 2), slow_uploads(17, 2)], [None, None, Some(1)]);
+
+        trouble.end_upload();
+        assert_eq!([slow_uploads(600, 0), slow_uploads(700, 0)], [Some(1), None]);
+    }
 
     #[test]
     fn open_streams_are_no_trouble_but_timeouts_are_until_a_response() {

@@ -193,7 +193,7 @@ async fn wait_for_plateau(count: &AtomicUsize) -> usize {
 }
 
 #[tokio::test]
-async fn slow_reader_applies_backpressure_to_the_backend() {
+async fn slow_reader_applies_backpressure_once_the_buffer_is_full() {
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&sent);
     let backend = Script::start(move |mut stream: TcpStream, _| {
@@ -211,7 +211,7 @@ async fn slow_reader_applies_backpressure_to_the_backend() {
         }
     })
     .await;
-    let world = World::start().await;
+    let world = World::start_with(|config| config.buffers.request_bytes = 1024 * 1024).await;
     world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;

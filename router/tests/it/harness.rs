@@ -4,6 +4,7 @@ pub(crate) mod backend;
 pub(crate) mod pacemaker;
 pub(crate) mod program;
 pub(crate) mod tls;
+pub(crate) mod visitor;
 pub(crate) mod wire;
 
 use std::net::SocketAddr;

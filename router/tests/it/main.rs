@@ -39,6 +39,8 @@ mod rules;
 #[cfg(test)]
 mod several_pacemakers;
 #[cfg(test)]
+mod slow_visitors;
+#[cfg(test)]
 mod smuggling;
 #[cfg(test)]
 mod tables;

@@ -1,4 +1,5 @@
-//! Applies the rules of a hostname to a request, before a backend is chosen. [`check`] has their order.
+//! What happens to a request before a backend is chosen: the rules of its hostname are applied, its upload is
+//! collected, and it waits for its turn. [`check`] has the order of the rules.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,8 +12,8 @@ use http::{HeaderValue, Method, Response, StatusCode};
 use tokio::time::timeout_at;
 
 use super::backends::{HELD_MAX, HeldRequest};
-use super::visit::Visit;
-use super::{PreparedRequest, own};
+use super::visit::{NO_BUCKET, Visit};
+use super::{PreparedRequest, collection, own};
 use crate::connections::client::STREAM_WINDOW_BYTES;
 use crate::http::body::ResponseBody;
 use crate::http::record::Record;
@@ -40,22 +41,39 @@ impl Diversion {
     }
 }
 
-/// Returns the router's own response, or none if the request may continue. Waits during maintenance and in the queue.
+/// False if [`admit`] would do nothing, as for most requests.
+pub(super) fn is_needed(worker: &Worker, prepared: &PreparedRequest) -> bool {
+    has_rules(worker, prepared) || collection::find_route(worker, prepared, NO_BUCKET).is_some()
+}
+
+fn has_rules(worker: &Worker, prepared: &PreparedRequest) -> bool {
+    worker.with_table(|table| table.lookup_with_rules(prepared.hostname.as_str()).is_some())
+}
+
+/// Returns the router's own response, or none if the request may continue. Waits during maintenance, for the upload,
+/// and in the queue.
 pub(super) async fn admit(
     worker: &Worker,
     record: &mut Record,
     prepared: &mut PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
+    if !has_rules(worker, prepared) {
+        if let Err(refusal) = collection::collect(worker, record, prepared, NO_BUCKET).await {
+            return Some(Box::new(refuse(record, refusal)));
+        }
+        // Rules may have been added during the upload.
+        if !has_rules(worker, prepared) {
+            return None;
+        }
+    }
+
     let mut visit = Box::new(Visit::begin(worker, prepared));
     let mut response = match wait_for_slot(worker, record, prepared, &mut visit).await {
         Ok(()) => {
             prepared.visit = Some(visit);
             return None;
         }
-        Err(Diversion::Refused(refusal)) => {
-            record.on_refusal(refusal);
-            answer::refuse(refusal, None, record.searchable_id())
-        }
+        Err(Diversion::Refused(refusal)) => refuse(record, refusal),
         Err(Diversion::Redirected(status, location)) => {
             visit.headers.insert(LOCATION, location);
             own::text(status, String::new())
@@ -66,20 +84,31 @@ pub(super) async fn admit(
     Some(Box::new(response))
 }
 
-/// Checks the rules, then waits for the request's turn. During maintenance, the request may wait for a newer table,
-/// and is then checked again.
+fn refuse(record: &mut Record, refusal: Refusal) -> Response<ResponseBody> {
+    record.on_refusal(refusal);
+    answer::refuse(refusal, None, record.searchable_id())
+}
+
+/// Checks the rules, collects the upload, and waits for the request's turn. During maintenance, the request may wait
+/// for a newer table, and is then checked again.
 async fn wait_for_slot(
     worker: &Worker,
     record: &mut Record,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
+    let mut is_checked = false;
     loop {
         let table_changed = worker.table_changed.notified();
         let Some(rules) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
-        let verdict = check(worker, &rules, prepared, visit);
+        let verdict = if is_checked {
+            // Maintenance may have begun during the upload.
+            maintenance::check(&rules.of_route.spec.restrictions, prepared.visitor_address).map_err(Diversion::from)
+        } else {
+            check(worker, &rules, prepared, visit)
+        };
 
         // Maintenance may hold only half as many requests as a worker can: the rest is for switches of releases.
         let held_count = &worker.statistics().requests_held;
@@ -95,9 +124,15 @@ async fn wait_for_slot(
         }
         verdict?;
 
+        if !is_checked && prepared.outgoing.upload.is_some() {
+            collection::collect(worker, record, prepared, visit.bucket).await?;
+            is_checked = true;
+            continue;
+        }
+
         // A request may wait in the queue only if its connection has room for the body that stays unread meanwhile.
         let client = record.client();
-        let length = u32::try_from(prepared.outgoing.declared_length()).unwrap_or(u32::MAX);
+        let length = u32::try_from(prepared.outgoing.unread_length()).unwrap_or(u32::MAX);
         let queue_space = client.queue_space.try_acquire_many(length.min(STREAM_WINDOW_BYTES));
         let timeout = if queue_space.is_ok() { worker.shared.limits.hold } else { Duration::ZERO };
         record.permit = rules.of_route.limiter.acquire_slot(timeout).await?;

@@ -105,8 +105,8 @@ pub(super) async fn choose(
 ) -> Result<ChosenBackend, Refusal> {
     match try_choose(worker, record, request, failed) {
         Selection::Chosen(backend, in_flight) => {
-            // With rules, the request may have waited, which must not shorten its timeout.
-            let may_have_waited = failed.attempts > 0 || request.visit.is_some();
+            // The time that a request has waited for rules or for its upload must not shorten its timeout.
+            let may_have_waited = failed.attempts > 0 || request.visit.is_some() || request.outgoing.was_collected();
             let at = if may_have_waited { Instant::now() } else { record.started() };
             Ok(ChosenBackend::new(record, backend, in_flight, at))
         }

@@ -4,23 +4,27 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, HOST, TE, TRANSFER_ENCODING};
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, TE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, Version};
 use hyper::body::{Body as _, Incoming};
 
 use super::backends::Purpose;
+use crate::buffer::Buffer;
 use crate::config::ROUTER_SECRET_HEADER;
 use crate::connections::activity::Activity;
 use crate::connections::client::Client;
 use crate::http::bypass::BodyFraming;
+use crate::http::collected_body::CollectedBody;
 use crate::http::file_cache::FileKey;
 use crate::http::record::Record;
 use crate::http::refusal::Refusal;
-use crate::http::upload::{RequestBody, Upload};
+use crate::http::request_body::RequestBody;
+use crate::http::streamed_body::{StreamedBody, Upload, UploadError};
 use crate::http::{headers, target};
 use crate::rules::paths;
+use crate::upstream::in_flight::UploadInFlight;
 
 /// A request that may have to be sent again.
 pub(super) struct OutgoingRequest {
@@ -55,18 +59,14 @@ impl OutgoingRequest {
         let (body, upload) = if body.is_end_stream() {
             (RequestBody::Empty, None)
         } else {
-            let upload = Rc::new(Upload::default());
+            let body = StreamedBody::new(body, Arc::clone(&client.activity));
+            let upload = Rc::clone(&body.upload);
             record.set_upload(Rc::clone(&upload));
-            let stream = RequestBody::Stream {
-                incoming: body,
-                upload: Rc::clone(&upload),
-                activity: Arc::clone(&client.activity),
-            };
-            (stream, Some(upload))
+            (RequestBody::Streamed(body), Some(upload))
         };
 
         Self {
-            is_replayable: target::is_idempotent(&parts.method) && body.is_empty(),
+            is_replayable: target::is_idempotent(&parts.method) && upload.is_none(),
             interim: (parts.version == Version::HTTP_11).then(|| Arc::clone(&client.activity)),
             method: parts.method,
             uri: parts.uri,
@@ -143,6 +143,46 @@ impl OutgoingRequest {
     /// The length of the body; 0 if it is unknown.
     pub(super) fn declared_length(&self) -> u64 {
         self.body.as_ref().map_or(0, |body| body.size_hint().lower())
+    }
+
+    /// The part of that length which the client has yet to send.
+    pub(super) fn unread_length(&self) -> u64 {
+        let buffered = self.upload.as_ref().map_or(0, |upload| upload.progress.get().buffered_bytes);
+        self.declared_length().saturating_sub(buffered)
+    }
+
+    /// The length of the body, if it is known.
+    pub(super) fn exact_length(&self) -> Option<u64> {
+        self.body.as_ref()?.size_hint().exact()
+    }
+
+    /// Receives a streamed body into `buffer`.
+    pub(super) async fn collect_body(&mut self, buffer: Buffer) -> Result<(), UploadError> {
+        let streamed = self.body.take_if(|body| matches!(body, RequestBody::Streamed(_)));
+        let Some(RequestBody::Streamed(streamed)) = streamed else {
+            return Ok(());
+        };
+        let collected = CollectedBody::receive(streamed, buffer).await?;
+
+        // Some servers, such as those of WSGI and PHP, ignore a body that comes in chunks.
+        if let Some(length) = collected.size_hint().exact() {
+            self.headers.remove(TRANSFER_ENCODING);
+            self.headers.insert(CONTENT_LENGTH, length.into());
+        }
+        self.body = Some(RequestBody::Collected(Box::new(collected)));
+        Ok(())
+    }
+
+    /// True if the router has waited for the body before it chose a backend.
+    pub(super) fn was_collected(&self) -> bool {
+        matches!(self.body, Some(RequestBody::Collected(_)))
+    }
+
+    /// Keeps `in_flight` until the client has sent the whole body.
+    pub(super) fn count_upload(&mut self, in_flight: UploadInFlight) {
+        if let Some(RequestBody::Streamed(body)) = &mut self.body {
+            body.in_flight = Some(in_flight);
+        }
     }
 
     /// Refuses a body that is declared to be larger than `limit`, and cuts off a body that turns out to be larger.

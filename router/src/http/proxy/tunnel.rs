@@ -56,6 +56,7 @@ impl Tunnel {
     async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Box<Record>) {
         // A few WebSockets would otherwise use up the limit on concurrent requests.
         record.permit = None;
+        client.activity.allow_long_pauses();
         let _registration = worker.connections.register_tunnel(&worker);
         worker.statistics().tunnels_opened.add(1);
 

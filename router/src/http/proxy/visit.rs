@@ -20,6 +20,9 @@ use crate::rules::{CompiledRules, access, caching, maintenance, sticky, weights}
 use crate::table::routes::CompiledRoute;
 use crate::worker::Worker;
 
+/// The bucket of a visitor who has drawn no number. It selects the current release.
+pub(super) const NO_BUCKET: u64 = u64::MAX;
+
 /// The state of a request between its admission and its response.
 pub(super) struct Visit {
     pub(super) visitor: Visitor,
@@ -28,7 +31,7 @@ pub(super) struct Visit {
     pub(super) limited_name: Option<String>,
     /// The route whose rules were applied.
     pub(super) route: Option<Arc<CompiledRoute>>,
-    /// The number that selects the visitor's release by weight; `u64::MAX` until it is drawn.
+    /// The number that selects the visitor's release by weight; [`NO_BUCKET`] until it is drawn.
     pub(super) bucket: u64,
     /// More headers for the response.
     pub(super) headers: HeaderMap,
@@ -56,7 +59,7 @@ impl Visit {
                 && compression::is_wanted(&outgoing.headers),
             visitor: Visitor::take_from(&mut outgoing.headers, arrival),
             route: None,
-            bucket: u64::MAX,
+            bucket: NO_BUCKET,
             headers: HeaderMap::new(),
             random: worker.random.next(),
         }
@@ -64,7 +67,7 @@ impl Visit {
 
     /// The route of a hostname in the release that the visitor gets.
     pub(super) fn choose_release<'a>(&mut self, host: &'a Arc<CompiledRoute>) -> &'a Arc<CompiledRoute> {
-        if self.bucket == u64::MAX
+        if self.bucket == NO_BUCKET
             && let Some(weighted) = &host.weighted
         {
             self.bucket = weights::bucket(weighted.version, &mut self.visitor, self.random);

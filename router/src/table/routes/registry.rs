@@ -7,6 +7,7 @@ use std::sync::Arc;
 use common::application::{HttpsSpec, TimeoutsSpec};
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, VersionNumber};
 use common::routing_table::{API_LABEL, Route, RoutingTable};
+use common::rules::BackendProtocol;
 use common::statistics::Subject;
 use common::time::Span;
 use http::HeaderValue;
@@ -21,8 +22,9 @@ use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
 use crate::upstream::backend::Backend;
 use crate::upstream::sleep::AwakeLease;
 
-/// The timeout for the API. The API checks everything that is pushed before it starts to respond.
-const API_TIMEOUT: Span = Span::seconds(600);
+/// The timeout for the API. It checks everything that is pushed before it starts to respond, and an import reads
+/// nothing while it waits for a lock in the database.
+const API_TIMEOUT: Span = Span::seconds(3_600);
 
 fn hsts(span: Span) -> HeaderValue {
     let text = format!("max-age={}", span.duration().as_secs());
@@ -185,11 +187,14 @@ impl Registry {
             })
         });
 
+        let speaks_http1 = route.rules.forwarding.protocol == BackendProtocol::Http1;
         CompiledRoute {
             backends,
             hold: route.hold,
             is_data_missing: route.lacks_data,
             timeouts: route.timeouts,
+            speaks_http1,
+            buffers_uploads: route.buffers_uploads && speaks_http1,
             statistics: Arc::clone(counters),
             redirects: route.https.redirect,
             hsts: route.https.hsts.map(hsts),

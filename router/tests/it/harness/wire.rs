@@ -68,6 +68,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.buffer.drain(..length).collect()
     }
 
+    /// The bytes that were read from the stream, but not returned yet.
+    pub(crate) fn take_buffered(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.buffer)
+    }
+
     /// Reads until the peer closes.
     pub(crate) async fn read_to_end(&mut self) -> Vec<u8> {
         while self.fill().await {}

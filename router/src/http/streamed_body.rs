@@ -1,22 +1,27 @@
-//! Request bodies, streamed with backpressure and never buffered whole.
+//! The body of a request as its client sends it, with backpressure.
 
 use std::cell::Cell;
-use std::fmt;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body as _, Incoming, SizeHint};
 
 use crate::connections::activity::Activity;
+use crate::upstream::in_flight::UploadInFlight;
 
 /// The progress of a request's body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
+    /// The bytes that the client has sent.
     pub(crate) bytes: u64,
-    /// The backend is ready for more data, but the client has not sent it.
+    /// The bytes that were collected, and that the backend has not taken yet.
+    pub(crate) buffered_bytes: u64,
+    /// The router is ready for more data, but the client has not sent it.
     pub(crate) is_awaited: bool,
 }
 
@@ -34,12 +39,20 @@ pub(crate) struct Upload {
     pub(crate) limit: Cell<Option<u64>>,
     /// The backend speaks HTTP/2, so the client may send nothing for a long time, as in a stream of gRPC.
     pub(crate) is_for_http2: Cell<bool>,
+    /// How long the client may pause. With HTTP/1, the connection has the same timeout; with HTTP/2, other requests
+    /// keep the connection alive.
+    pub(crate) pause_limit: Duration,
 }
 
 impl Upload {
     /// True once the client has sent more than the application accepts.
     pub(crate) fn is_too_large(&self) -> bool {
         self.limit.get().is_some_and(|limit| self.progress.get().bytes > limit)
+    }
+
+    /// True once the backend's connection has taken the whole body.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.is_complete.get() && self.progress.get().buffered_bytes == 0
     }
 }
 
@@ -48,52 +61,37 @@ impl Upload {
 pub(crate) enum UploadError {
     #[error("could not read the rest of the client's request")]
     Client(#[source] hyper::Error),
+    #[error("the client sent nothing for too long")]
+    Paused,
     #[error("the body is larger than the application accepts")]
     TooLarge,
+    #[error("could not read the body from its buffer")]
+    Buffer(#[from] io::Error),
 }
 
-/// The body of a request to a backend.
-pub(crate) enum RequestBody {
-    /// The request has no body.
-    Empty,
-    /// A body that is forwarded as the client sends it.
-    Stream {
-        /// The client's data.
-        incoming: Incoming,
-        /// Shared with the request's record.
-        upload: Rc<Upload>,
-        /// Notified when the backend is waiting for the client.
-        activity: Arc<Activity>,
-    },
+/// The next part of a request's body; `None` at its end.
+pub(crate) type NextPart = Option<Result<Bytes, UploadError>>;
+
+/// A body that is read from the client only when its receiver asks for more.
+#[derive(Debug)]
+pub(crate) struct StreamedBody {
+    incoming: Incoming,
+    /// Shared with the request's record.
+    pub(crate) upload: Rc<Upload>,
+    /// Notified when the router is waiting for the client.
+    activity: Arc<Activity>,
+    /// Counts the upload at its backend, if collecting it would have spared the backend.
+    pub(crate) in_flight: Option<UploadInFlight>,
 }
 
-impl fmt::Debug for RequestBody {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Empty => "Empty",
-            Self::Stream { .. } => "Stream",
-        })
+impl StreamedBody {
+    pub(crate) fn new(incoming: Incoming, activity: Arc<Activity>) -> Self {
+        let upload = Upload { pause_limit: activity.usual_body_limit(), ..Upload::default() };
+        Self { incoming, upload: Rc::new(upload), activity, in_flight: None }
     }
-}
 
-impl RequestBody {
-    /// True if the request has no body, so that it can be sent again.
-    pub(crate) fn is_empty(&self) -> bool {
-        match self {
-            Self::Empty => true,
-            Self::Stream { .. } => false,
-        }
-    }
-}
-
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = UploadError;
-
-    fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
-        let Self::Stream { incoming, upload, activity } = self.get_mut() else {
-            return Poll::Ready(None);
-        };
+    pub(crate) fn poll_part(&mut self, ctx: &mut Context<'_>) -> Poll<NextPart> {
+        let Self { incoming, upload, activity, .. } = self;
 
         let polled = Pin::new(&mut *incoming).poll_frame(ctx);
         let mut progress = upload.progress.get();
@@ -119,30 +117,21 @@ impl Body for RequestBody {
             return Poll::Ready(Some(Err(UploadError::TooLarge)));
         }
         // Trailers are dropped: some servers treat them like headers.
-        polled.map_ok(|frame| Frame::data(frame.into_data().unwrap_or_default())).map_err(UploadError::Client)
+        polled.map_ok(|frame| frame.into_data().unwrap_or_default()).map_err(UploadError::Client)
     }
 
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Empty => true,
-            Self::Stream { incoming, .. } => incoming.is_end_stream(),
-        }
+    pub(crate) fn is_end_stream(&self) -> bool {
+        self.incoming.is_end_stream()
     }
 
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Empty => SizeHint::with_exact(0),
-            Self::Stream { incoming, .. } => incoming.size_hint(),
-        }
+    pub(crate) fn size_hint(&self) -> SizeHint {
+        self.incoming.size_hint()
     }
 }
 
-impl Drop for RequestBody {
+impl Drop for StreamedBody {
     fn drop(&mut self) {
-        if let Self::Stream { upload, .. } = self {
-            upload.has_ended.set(true);
-            let bytes = upload.progress.get().bytes;
-            upload.progress.set(Progress { bytes, is_awaited: false });
-        }
+        self.upload.has_ended.set(true);
+        self.upload.progress.update(|progress| Progress { is_awaited: false, ..progress });
     }
 }
