@@ -1,5 +1,6 @@
 //! BuildKit on a node: fetching it, its frontends, its failures, and what it leaves behind. `oracle` judges its images.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::time::SystemTime;
 
@@ -10,7 +11,7 @@ use testing::{need, require};
 use tokio::process::Command;
 
 use super::dockerfiles::SERVE_ROOT;
-use super::{deploy, page, pm};
+use super::{deploy, page, pm, run_inside};
 use crate::needs::assert_has;
 use crate::sources::git;
 use crate::support::{pm_line, processes_of};
@@ -184,6 +185,45 @@ async fn second_isolated_build_reuses_layers_although_its_hosts_differ() -> Resu
 
     assert_has(&first, &["web.built.internal"]);
     assert_eq!(page(&dev, "built").await?, first);
+    dev.mark_passed();
+    Ok(())
+}
+
+/// The digests of the large layers in the builder's cache.
+async fn large_layers(dev: &DevProcess) -> Result<BTreeSet<String>> {
+    let found = Command::new("find")
+        .arg(dev.data().join("heart/cache"))
+        .args(["-path", "*/blobs/sha256/*", "-size", "+1500k", "-printf", "%f\\n"])
+        .output()
+        .await?;
+    Ok(String::from_utf8(found.stdout)?.lines().map(str::to_owned).collect())
+}
+
+/// H8
+#[tokio::test]
+async fn cache_drops_replaced_layers_but_keeps_untouched_stages_and_cache_mounts() -> Result<()> {
+    let (dev, _registry) = super::cluster().await?;
+    let dockerfile = format!(
+        "FROM busybox:1 AS assets\nRUN cat /proc/sys/kernel/random/uuid >/tool\nCOPY style /\n\
+         RUN --mount=type=cache,target=/store cat /tool >>/store/tools; cp /store/tools /tools\n\
+         FROM busybox:1\nRUN head -c 2000000 /dev/urandom >/packages\nCOPY --from=assets /tools /index.html\n\
+         COPY version /\nRUN head -c 2000000 /dev/urandom >/compiled\n{SERVE_ROOT}"
+    );
+    deploy(&dev, "built", &[("Dockerfile", &dockerfile), ("style", "1"), ("version", "1")]).await?.success()?;
+    let tool = page(&dev, "built").await?;
+    let packages = run_inside(&dev, "built", "md5sum /packages").await?;
+    let first_layers = large_layers(&dev).await?;
+
+    for version in ["2", "3"] {
+        deploy(&dev, "built", &[("version", version)]).await?.success()?;
+    }
+
+    let layers = large_layers(&dev).await?;
+    assert_eq!(first_layers.difference(&layers).count(), 1, "only the first `/compiled` is gone");
+    assert_eq!(run_inside(&dev, "built", "md5sum /packages").await?, packages);
+
+    deploy(&dev, "built", &[("style", "2")]).await?.success()?;
+    assert_eq!(page(&dev, "built").await?, tool.repeat(2));
     dev.mark_passed();
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use integration::{PmOutput, eventually};
+use tokio::process::Command;
 
 use super::{cluster, cluster_with_buildah, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
@@ -86,9 +87,9 @@ async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()>
     Ok(())
 }
 
-/// D6, D8, X7
+/// D6, D8, H8, X7
 #[tokio::test]
-async fn buildah_is_announced_and_keeps_locked_cache_mounts() -> Result<()> {
+async fn buildah_is_announced_and_keeps_locked_cache_mounts_and_recent_layers() -> Result<()> {
     let (dev, _registry) = cluster_with_buildah().await?;
     pm(&dev, "env set cached NO_PROXY=inside").await?;
     let mounts = "--mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/b,sharing=locked";
@@ -97,13 +98,17 @@ async fn buildah_is_announced_and_keeps_locked_cache_mounts() -> Result<()> {
          RUN {mounts} cat /a/file /version >/index.html\n{SERVE_ROOT}"
     );
 
-    for version in ["1", "2"] {
+    for version in ["1", "2", "3"] {
         let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
         let output = deploy(&dev, "cached", &files).await?.success()?;
 
         assert_has(&output.stderr, &["building with this node's", "`toolchains` is off"]);
         assert_eq!(page(&dev, "cached").await?, format!("inside\n{version}"));
     }
+
+    let layers =
+        Command::new("find").arg(dev.data().join("heart/cache")).args(["-name", "index.html"]).output().await?;
+    assert_eq!(String::from_utf8(layers.stdout)?.lines().count(), 2);
     dev.mark_passed();
     Ok(())
 }

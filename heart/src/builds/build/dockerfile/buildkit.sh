@@ -1,9 +1,10 @@
 # Starts Docker's engine, builds with its BuildKit, and stops it. It follows setup.sh.
-context=$1 target=$3
+context=$1 target=$3 started=$(date +%s%N)
 
-# Layers and cache mounts are in one directory, and nothing removes single ones. Another version starts anew.
+# Layers and cache mounts are in one directory. Another version of the engine starts anew.
 cache=/cache/buildkit/$PM_ENGINE
-mkdir -p "$cache/engine/buildkit/executor"
+blobs=$cache/layers/io.containerd.content.v1.content/blobs/sha256
+mkdir -p "$cache/engine/buildkit/executor" "$blobs"
 find /cache/buildkit -mindepth 1 -maxdepth 1 ! -name "$PM_ENGINE" -exec rm -rf {} +
 # The descriptions of running steps and the history of builds may have secrets.
 mount -t tmpfs -o mode=711 tmpfs "$cache/engine/buildkit/executor"
@@ -54,7 +55,7 @@ start() {
             touch /tmp/not-started
             exit 1
         fi
-        sleep 0.05
+        sleep 0.02
     done
 }
 start 'successfully booted' containerd --config containerd.toml --root "$cache/layers" --state "$PWD/layers" --address "$PWD/layers.sock"
@@ -74,6 +75,37 @@ for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do options+=("--secret=id=${
 cat - /etc/hosts <<< '127.0.0.1 localhost buildkitsandbox' > "$cache/engine/buildkit/executor/hosts"
 options+=(--build-arg=BUILDKIT_SANDBOX_HOSTNAME=buildkitsandbox)
 
+# The export skips the layers that its destination has, so they are not copied. The agent follows these links.
+# Small files may be manifests, which the engine deletes after the export.
+mkdir -p /tmp/layout/blobs/sha256
+find "$blobs" -type f -size +256k -exec ln -s -t /tmp/layout/blobs/sha256 {} +
+
+# Prints the IDs of the layers that a newer layer of the same step has replaced, or that were unused for weeks.
+# Other layers may belong to a stage that recent builds have not touched, because they had its result already.
+outdated_layers() {
+    docker-buildx du --verbose | awk -F '\t+' '
+        $1 == "ID:" { id = $2 }
+        $1 == "Created at:" { created[id] = $2 }
+        $1 == "Last used:" && /week|month|year/ { is_old[id] = 1 }
+        $1 == "Description:" {
+            step = $2
+            gsub(/ *[0-9]+\/[0-9]+\]|@sha256:[0-9a-f]+/, "", step)
+            step_of[id] = step
+            if (created[id] > newest[step]) newest[step] = created[id]
+        }
+        END { for (id in created) if (is_old[id] || created[id] != newest[step_of[id]]) print id }'
+}
+
+# Removes the outdated layers that the last two builds have not used. Cache mounts stay: a step that is not repeated
+# may have filled them for a later one.
+remove_old_layers() {
+    local starts ids
+    starts=$(record_build "$cache/builds" "$started")
+    ids=$(outdated_layers | paste -s -d '|')
+    [ -z "$ids" ] || docker-buildx prune --all --force --filter type=regular --filter "id=$ids" \
+        --filter "until=$(($(date +%s%N) - ${starts%%$'\n'*}))ns"
+}
+
 # The filter drops the progress of downloads, and the repetitions of a failed command, which would hide its error.
 status=0
 docker-buildx build --network host --progress plain --provenance=false "${options[@]}" --file /var/dockerfile/Dockerfile \
@@ -82,12 +114,18 @@ docker-buildx build --network host --progress plain --provenance=false "${option
         s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
     status=$?
 # The next build sends its own copy of the source.
-docker-buildx prune --all --force --filter type=source.local > /dev/null || echo 'could not remove the source from the cache'
+docker-buildx prune --all --force --filter type=source.local > /dev/null &
+removal=$!
+[ $status != 0 ] || remove_old_layers > /dev/null || echo 'could not remove old layers from the cache'
+wait $removal || echo 'could not remove the source from the cache'
 if kill $engine; then wait $engine || echo "Docker's engine did not stop cleanly"; fi
 # BuildKit has stored a description of the build, with the passwords of proxies.
-find "$cache"/layers/*.content -type f -size -9M -newer /var/private/engine.json -exec grep -qI '"buildType": *"https' {} \; -delete
+find "$blobs" -type f -size -9M -newer /var/private/engine.json -exec grep -qI '"buildType": *"https' {} \; -delete
 [ $status = 0 ] || exit $status
 
 mv /tmp/layout/blobs/sha256 /tmp/image
 mv "/tmp/image/$(sed -E 's/.*"digest":"sha256:([0-9a-f]+)".*/\1/' /tmp/layout/index.json)" /tmp/image/manifest.json
 rm -r /tmp/layout
+for link in /tmp/image/*; do
+    [ ! -L "$link" ] || grep -q "${link##*/}" /tmp/image/manifest.json || rm "$link"
+done

@@ -30,3 +30,13 @@ has_overlays() (
     mkdir -p "$1"/{lower,upper,work,root} && cd "$1" &&
         mount -t overlay -o userxattr,lowerdir=lower,upperdir=upper,workdir=work overlay root 2> /dev/null && umount root
 )
+
+# `record_build DIRECTORY TEXT` notes what a successful build has used, and prints the notes of the last two builds,
+# the older first. A build with several Dockerfiles has one file, named after its job.
+# shellcheck disable=SC2011 # the names are numbers
+record_build() (
+    mkdir -p "$1" && cd "$1"
+    echo "$2" >> "$PM_BUILD"
+    ls -tr | head -n -2 | xargs -r rm
+    ls -tr | xargs cat
+)

@@ -53,6 +53,20 @@ if [ -f $dockerfile.dockerignore ]; then
     fi
 fi
 
-# Only Docker's format keeps HEALTHCHECK and SHELL.
-buildah build --layers --format docker --network host --iidfile /tmp/image-id "${options[@]}" --file $dockerfile "./$context"
-buildah push --quiet "$(cat /tmp/image-id)" dir:/tmp/image
+# Only Docker's format keeps HEALTHCHECK and SHELL. The last line of the output is the image's ID.
+buildah build --layers --format docker --network host "${options[@]}" --file $dockerfile "./$context" | tee /tmp/build.log
+buildah push --quiet "$(tail -n 1 /tmp/build.log)" dir:/tmp/image
+
+# Removes the images that the last two builds have not used. Each step has an image, whose ID is in the log.
+remove_old_images() {
+    local used id name
+    used=$(record_build /cache/buildah/builds "$(grep -aiE '^--> |STEP [0-9/]+: (FROM|.*from=)' /tmp/build.log)")
+    buildah rm --all
+    buildah images --all --format '{{.ID}} {{.Name}}' | while read -r id name; do
+        [[ $used = *"${id:0:11}"* || $used = *"${name##*/}"* ]] || echo "$id"
+    done | while read -r id; do
+        # An image takes its unused parents with it, and stays as long as it has children.
+        buildah rmi "$id" 2> /dev/null || true
+    done
+}
+remove_old_images > /dev/null || echo 'could not remove old layers from the cache'
