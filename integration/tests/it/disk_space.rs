@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::disks::NodeDisk;
-use integration::{DevProcess, PmOutput, TestApp, eventually};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use nix::sys::signal::Signal;
 use testing::{need, require};
 
@@ -18,7 +18,8 @@ const MEGABYTE: u64 = 1_000_000;
 /// unmounted only after the cluster's processes were stopped.
 async fn on_disk(size: usize) -> Result<(DataDisk, DevProcess)> {
     require(&[need::ROOT]);
-    let mut dev = DevProcess::start().await?;
+    let options = DevOptions { intervals: "cache_budget=200", ..DevOptions::default() };
+    let mut dev = DevProcess::start_with(options).await?;
     dev.end_by(Signal::SIGTERM).await?;
     let disk = DataDisk::replace(&dev.data(), size)?;
     dev.spawn()?;
@@ -38,6 +39,44 @@ async fn measure(dev: &DevProcess) -> Result<NodeDisk> {
     let output = dev.pm(&["cluster", "disk", "--format", "json"]).await?;
     let mut disks: Vec<NodeDisk> = output.success()?.json()?;
     disks.pop().context("there is a node")
+}
+
+/// A site whose build leaves 30 MB in its cache, under two names.
+const FILLS_CACHE: &str = r#"manifest: {format: 1}
+application:
+  name: NAME
+  prepare:
+    commands:
+      - plugin: paasmaker.prepare.shell
+        parameters: {commands: ["cd $XDG_CACHE_HOME", "head -c 30000000 /dev/zero >download", "ln download link"]}
+instances:
+  - name: web
+    runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: .}}
+"#;
+
+/// H8
+#[tokio::test]
+async fn older_cache_is_deleted_when_two_exceed_a_fifth_of_the_disk() -> Result<()> {
+    let (disk, mut dev) = on_disk(250 << 20).await?;
+
+    for name in ["blog", "shop"] {
+        let project = dev.directory().join(name);
+        std::fs::create_dir(&project)?;
+        std::fs::write(project.join("index.html"), name)?;
+        std::fs::write(project.join("manifest.yml"), FILLS_CACHE.replace("NAME", name))?;
+        dev.pm(&["deploy", &project.to_string_lossy()]).await?.success()?;
+    }
+
+    eventually("only the shop has its cache", || async {
+        let applications = measure(&dev).await.ok()?.applications;
+        let caches: Vec<_> = applications.iter().map(|row| (row.name.as_str(), row.cache / MEGABYTE)).collect();
+        (caches == [("shop", 30), ("blog", 0)]).then_some(())
+    })
+    .await?;
+    dev.end_by(Signal::SIGINT).await?;
+    drop(disk);
+    dev.mark_passed();
+    Ok(())
 }
 
 #[tokio::test]
