@@ -3,6 +3,7 @@
 mod activity;
 mod beside;
 mod extensions;
+mod role_settings;
 pub(super) mod wal;
 
 use std::io;

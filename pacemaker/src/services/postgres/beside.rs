@@ -10,7 +10,9 @@ use std::time::Duration;
 use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use tokio_postgres::Client;
 
-use super::{ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, wal};
+use super::{
+    ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, role_settings, wal,
+};
 use crate::services::ServiceError;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
@@ -20,6 +22,8 @@ const SESSIONS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A harmless setting of the administrator, which marks a loaded database whose backup has brought its settings.
 const MARKER_SETTING: &str = "application_name";
+/// The marker's value if the database also has all settings of its role. Earlier releases wrote another value.
+const HAS_ROLE_SETTINGS: &str = "paasmaker with role settings";
 
 /// A query for the statements that give a loaded database the limit, privileges and settings that it inherits from the
 /// live database. The query continues a `WITH` that defines `settings`.
@@ -62,7 +66,9 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -
 
     let mut statements = vec![format!("ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"", account.name)];
     if head.starts_with(POSTGRES_BACKUP_START) {
-        statements.push(format!("ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARKER_SETTING} = 'paasmaker'"));
+        let bind = role_settings::before_load(&client, &account.name, &loaded, head);
+        statements.extend(bind.await.map_err(|error| io_error(&error))?);
+        statements.push(mark(&loaded));
     }
     client.batch_execute(&statements.join("; ")).await.map_err(|error| io_error(&error))?;
     Ok(Some(loaded))
@@ -104,6 +110,25 @@ async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
     copy.await.map_err(|error| io_error(&error))
 }
 
+fn mark(database: &str) -> String {
+    format!("ALTER ROLE CURRENT_USER IN DATABASE \"{database}\" SET {MARKER_SETTING} = '{HAS_ROLE_SETTINGS}'")
+}
+
+/// The statements that exchange the settings of the role, each with its semicolon. Data from earlier releases does not
+/// say which settings the role had, so they stay.
+async fn exchange_role_settings(client: &Client, live: &str, from: &str) -> Result<String, tokio_postgres::Error> {
+    let query = "SELECT FROM pg_db_role_setting JOIN pg_database ON pg_database.oid = setdatabase \
+        WHERE datname = $1::text AND pg_get_userbyid(setrole) = current_user AND $2::text = ANY (setconfig)";
+    let marker = format!("{MARKER_SETTING}={HAS_ROLE_SETTINGS}");
+    if client.query_opt(query, &[&from, &marker]).await?.is_none() {
+        return Ok(String::new());
+    }
+
+    let mut statements = role_settings::before_swap(client, live, from).await?;
+    statements.push(mark(live));
+    Ok(statements.join("; ") + ";")
+}
+
 /// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. The
 /// `RENAME` waits for the existing sessions, which a second connection ends in the meantime. If this process dies, the
 /// server rolls back.
@@ -111,8 +136,9 @@ async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> 
     let [live, from, replaced] = names;
     let second_client = connect(request).await?;
     let marker = if request.is_managed { wal::marker(live) } else { String::new() };
+    let settings = exchange_role_settings(client, live, from).await.map_err(|error| io_error(&error))?;
     let statements = format!(
-        "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
+        "BEGIN; {settings} ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
          ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; \
          ALTER ROLE CURRENT_USER IN DATABASE \"{live}\" RESET {MARKER_SETTING}; SELECT {marker}; COMMIT"
     );
