@@ -40,6 +40,8 @@ const SETTINGS: &[&str] = &[
     // The copy is never used again.
     "fsync=off",
     "autovacuum=off",
+    // The dump locks every table, so this server needs at least as many locks as the live one.
+    "max_locks_per_transaction=256",
     "lc_messages=C",
     "log_line_prefix=",
 ];
