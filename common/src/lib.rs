@@ -48,6 +48,7 @@ pub mod recipe;
 mod release_tools;
 pub mod replication;
 pub mod repository;
+pub mod restore_report;
 pub mod revision;
 pub mod rights;
 pub mod routing_table;

@@ -172,7 +172,7 @@ impl Duty for BackupRunner {
 
         // An application that has moved was already started often enough.
         let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
-        let is_final = has_arrived || matches!(failure, Some(ServiceError::NoSpace(_)));
+        let is_final = has_arrived || matches!(failure, Some(ServiceError::NoSpace(_) | ServiceError::Incomplete(_)));
         let may_repeat = pending.attempt_count < TRIES && !is_final;
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
@@ -183,6 +183,10 @@ impl Duty for BackupRunner {
                     "could not carry out a backup order: trying again"
                 );
                 AttemptOutcome::RetryAfter(DELAY)
+            }
+            Err(ServiceError::Incomplete(reason)) if self.supports(Feature::IncompleteRestores) => {
+                self.record_incomplete(due, reason).await;
+                AttemptOutcome::Done
             }
             outcome => {
                 self.record(due, outcome).await;

@@ -193,6 +193,7 @@ features! {
         AddedExtensions: "adding extensions to a database without a manifest",
     ],
     7 => [
+        IncompleteRestores: "keeping the result of an incomplete restore",
         ScaledRollbacks: "rollbacks that keep the quantities of `pm scale`",
         WorkerRollbacks: "rollbacks that start workers at once, and stop the rejected release",
         CrashingWorkers: "automatic rollbacks for a crashing worker",

@@ -78,6 +78,7 @@ commands! {
     data::backups::sets { BackUpSet, RestoreSet }
     data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
     data::backups::uploads { AddUpload }
+    data::incomplete_restores { RecordIncompleteRestore }
     data::moves { MoveFiles }
     data::restores::broken_servers { EmptyServer }
     data::restores::dropped { RecordDropped }

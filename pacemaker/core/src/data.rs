@@ -8,6 +8,7 @@ pub mod abort;
 pub mod archives;
 pub mod backups;
 mod file_copies;
+pub mod incomplete_restores;
 pub mod jobs;
 pub mod lost;
 pub mod moves;

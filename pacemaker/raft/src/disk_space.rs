@@ -97,6 +97,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::DeleteApplication(_)
         | Command::DeleteWithoutBackup(_)
         | Command::RecordBackup(_)
+        | Command::RecordIncompleteRestore(_)
         | Command::DeleteWorkspace(_)
         | Command::StopVersion(_)
         | Command::DeregisterVersion(_)

@@ -9,6 +9,7 @@ use common::api::runs::RunEnd;
 use common::application::image::VOLUMES;
 use common::id::ApplicationId;
 use common::protocol::Feature;
+use common::restore_report::{IncompleteRestore, RESTORE_REPORT_MAX_BYTES};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::OrderRecovery;
@@ -84,10 +85,20 @@ impl BackupRunner {
     /// Runs a task of the client, and returns the last part of its output.
     pub(super) async fn run_task(&self, attempt: Attempt<'_>, args: &[&str], input: Content) -> io::Result<Vec<u8>> {
         let due = attempt.due;
-        let outcome = self.client(attempt, args, input).await?.finish().await;
-        result(&outcome.end, &outcome.errors)?;
-        for notice in String::from_utf8_lossy(&outcome.errors).lines() {
-            self.log(due, notice).await;
+        let outcome = self.client(attempt, args, input).await?.finish_with_tail(RESTORE_REPORT_MAX_BYTES).await;
+
+        if let Ok(IncompleteRestore { summary, details }) = serde_json::from_slice(&outcome.output) {
+            self.log(due, &details).await;
+            return Err(ServiceError::Incomplete(summary).into());
+        }
+
+        let mut last_errors = Vec::new();
+        append_tail(&mut last_errors, &outcome.errors);
+        result(&outcome.end, &last_errors)?;
+
+        let notices = String::from_utf8_lossy(&outcome.errors);
+        if !notices.is_empty() {
+            self.log(due, notices.trim_end()).await;
         }
         Ok(outcome.output)
     }

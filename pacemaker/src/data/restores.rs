@@ -3,7 +3,8 @@
 //! ```text
 //! load ─► RecordLoaded ─► swap ─► RecordBackup: the replaced data is a backup ─ a week ─► DeleteBackup ─► `Discards`
 //! ```
-//! A copy stops after the first step, and a test (`test_restore`) deletes what it has loaded.
+//! A copy stops after the first step, and so does a restore that is incomplete. A test (`test_restore`) deletes what it
+//! has loaded.
 //!
 //! Each step can be repeated, so that the next leader can take over. Databases are swapped by their provider
 //! (`services::Transfer`), directories by the client inside the application.
@@ -17,6 +18,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
+use pacemaker_core::command::{Command, RecordIncompleteRestore};
 use pacemaker_core::data::jobs::{self, DueOrder};
 use pacemaker_core::data::moves;
 use pacemaker_core::records::backups::orders::OrderKind;
@@ -237,6 +239,17 @@ impl BackupRunner {
         let (node, name) = self.context.read(|state| moves::node_of_data(state, application, service))?;
         let load = reports.hearts.get(&node)?.report.load;
         (load.memory_total > 0).then_some((load, name))
+    }
+
+    /// Ends a restore that has loaded the rows, but not everything else. What it has loaded becomes a copy.
+    pub(super) async fn record_incomplete(&self, due: &DueOrder, reason: String) {
+        let command = RecordIncompleteRestore {
+            application: due.application,
+            service: due.service.clone(),
+            order: due.order.order,
+            reason,
+        };
+        self.propose_or_log(Command::RecordIncompleteRestore(command)).await;
     }
 
     /// Deletes what a failed restore or import has loaded. For directories, `Discards` does that.

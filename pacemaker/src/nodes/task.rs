@@ -268,13 +268,18 @@ impl RunningTask {
     }
 
     /// Waits for the end of the task.
-    pub(crate) async fn finish(mut self) -> TaskResult {
+    pub(crate) async fn finish(self) -> TaskResult {
+        self.finish_with_tail(TAIL_MAX_BYTES).await
+    }
+
+    /// Waits for the end of the task, and keeps this many of the last bytes of its output and of its errors.
+    pub(crate) async fn finish_with_tail(mut self, max_bytes: usize) -> TaskResult {
         let mut output = Vec::new();
         let mut errors = Vec::new();
         loop {
             match self.next().await {
-                TaskEvent::Output(bytes) => append_tail(&mut output, &bytes),
-                TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
+                TaskEvent::Output(bytes) => append_up_to(&mut output, &bytes, max_bytes),
+                TaskEvent::Errors(bytes) => append_up_to(&mut errors, &bytes, max_bytes),
                 TaskEvent::End(end) => {
                     return TaskResult { end, output, errors };
                 }
@@ -304,8 +309,12 @@ impl RunningTask {
 
 /// Adds to a task's output, of which only the last part is kept.
 pub(crate) fn append_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
+    append_up_to(tail, bytes, TAIL_MAX_BYTES);
+}
+
+fn append_up_to(tail: &mut Vec<u8>, bytes: &[u8], max_bytes: usize) {
     tail.extend_from_slice(bytes);
-    let surplus = tail.len().saturating_sub(TAIL_MAX_BYTES);
+    let surplus = tail.len().saturating_sub(max_bytes);
     tail.drain(..surplus);
 }
 

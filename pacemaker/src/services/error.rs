@@ -20,6 +20,9 @@ pub(crate) enum ServiceError {
     /// The data does not fit on a disk, in memory or within a limit, so another attempt would fail too.
     #[error("{0}")]
     NoSpace(String),
+    /// A restore has loaded the rows, but not everything else. Another attempt would have the same result.
+    #[error("{0}")]
+    Incomplete(String),
     /// A Redis server has answered a command with an error.
     #[error("{0}")]
     RedisReply(String),
@@ -37,6 +40,7 @@ impl ServiceError {
             Self::NotReady(_) => Self::NotReady(message),
             Self::Interrupted(_) => Self::Interrupted(message),
             Self::NoSpace(_) => Self::NoSpace(message),
+            Self::Incomplete(_) => Self::Incomplete(message),
             Self::RedisReply(_) => Self::RedisReply(message),
             Self::Other(error) => Self::Other(io::Error::new(error.kind(), message)),
         }

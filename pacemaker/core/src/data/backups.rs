@@ -30,7 +30,7 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::jobs::{DueOrder, begin_data_job};
-use crate::data::lost::{check_new_node, place_lost_data};
+use crate::data::lost::{can_replace_lost_data, check_new_node, place_lost_data};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{copies, data_owners, losses, migrations, service_kinds, takeovers};
 use crate::records::applications::Application;
@@ -129,9 +129,8 @@ impl LogCommand for OrderBackup {
             BackupTask::Import(number) => BackupOrder::new(OrderKind::Import(number)),
         };
 
-        // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good backup.
-        let restores_stored_backup = order.source().is_some_and(Backup::is_stored);
-        if !restores_stored_backup {
+        // Only a restore can replace lost data. A new backup would be empty, and could displace a good backup.
+        if !order.source().is_some_and(|source| can_replace_lost_data(state, owner, service, source)) {
             losses::check_not_lost(state, owner, service)?;
         }
         if !owner.is_new_order(service, &order)? {

@@ -45,6 +45,23 @@ pub fn is_lost(state: &State, application: ApplicationId, service: &ServiceName)
         .is_some_and(|application| data_owners::lost_directory(state, application, service).is_some())
 }
 
+/// True for a stored backup, and for a copy that an incomplete restore has left on the new node. Earlier copies were
+/// forgotten when that node was chosen.
+pub(crate) fn can_replace_lost_data(
+    state: &State,
+    application: &Application,
+    service: &ServiceName,
+    source: &Backup,
+) -> bool {
+    if source.is_stored() {
+        return true;
+    }
+
+    let has_new_node = data_owners::lost_directory(state, application, service)
+        .is_some_and(|lost| lost.owner.data_node.is_some_and(|node| state.is_node(node)));
+    state.supports(Feature::IncompleteRestores) && source.copy.is_some() && has_new_node
+}
+
 /// Refuses to replace lost data if no node could take it. Also refuses if a standby has the data, because that
 /// standby would follow the older data.
 pub(crate) fn check_new_node(state: &State, application: &Application, service: &ServiceName) -> Result<(), Rejection> {

@@ -18,6 +18,7 @@ mod file_standby;
 mod files;
 mod final_backups;
 mod gone;
+mod incomplete_restores;
 mod instances;
 mod joins;
 mod keep;

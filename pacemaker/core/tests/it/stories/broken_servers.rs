@@ -34,7 +34,7 @@ fn replaced_by(due: &DueOrder) -> BackupLocation {
     BackupLocation::Beside { order: due.order.order, is_part: false }
 }
 
-fn success(due: &DueOrder) -> Command {
+pub(super) fn success(due: &DueOrder) -> Command {
     Command::RecordBackup(RecordBackup::of(due, Ok(Some((PackageReference::empty(), replaced_by(due))))))
 }
 
