@@ -218,6 +218,9 @@ pub struct Subject {
     pub deployed: Option<Timestamp>,
     /// The version whose files these are, if this one only repeats it, for example with other settings.
     pub files_of: Option<VersionId>,
+    /// If the package is a source with parts: for each part, the time that its files get instead of `deployed`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub part_times: Vec<Timestamp>,
 }
 
 impl Subject {

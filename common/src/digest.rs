@@ -13,6 +13,10 @@ use sha2::{Digest as _, Sha256};
 #[derive(Display, Into)]
 pub struct Digest(String);
 
+/// The end of the digest of a list of parts: "partsparts" in hexadecimal. Nobody can make an archive whose digest has
+/// these 80 bits, so uploaded bytes never pass for a list, which would lead to the files of others.
+const LIST_SUFFIX: &str = "70617274737061727473";
+
 /// The text is not a digest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a digest is 64 lower-case hexadecimal characters (the SHA-256 of the package)")]
@@ -24,6 +28,17 @@ impl Digest {
         let mut hasher = Hasher::default();
         hasher.update(bytes);
         hasher.finish()
+    }
+
+    /// The digest of a list of parts whose text has this digest.
+    pub(crate) fn of_list(text: &Self) -> Self {
+        let start: String = text.0.chars().take(text.0.len().saturating_sub(LIST_SUFFIX.len())).collect();
+        Self(start + LIST_SUFFIX)
+    }
+
+    /// True if this names a [list of parts](crate::parts), and false if it names an archive.
+    pub fn is_list(&self) -> bool {
+        self.0.ends_with(LIST_SUFFIX)
     }
 
     /// The 64 hexadecimal characters.

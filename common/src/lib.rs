@@ -39,6 +39,7 @@ pub mod network;
 pub mod node;
 pub mod node_settings;
 pub mod origin;
+pub mod parts;
 pub mod pattern;
 pub mod peers;
 pub mod plan;

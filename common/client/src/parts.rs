@@ -1,115 +1,86 @@
-//! Uploads only what has changed: the store assembles the package from the application's last one and new bytes.
+//! Uploads a package that consists of parts. Only the parts that the cluster lacks are sent.
 
-use std::fs::File;
-use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-use common::api::NoQuery;
-use common::api::packages::{self, Part, Recipe};
+use common::api::{NoQuery, packages};
 use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::id::ApplicationId;
-use fastcdc::v2020::StreamCDC;
-use reqwest::Method;
+use common::parts::PartList;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::Client;
 use crate::error::Error;
-use crate::transport::{RetryPolicy, accept};
 
-/// The minimum, average and maximum size of a part, in bytes: small enough that a changed file costs little, and large
-/// enough that a gigabyte has only some ten thousand parts.
-const PART_BYTES: [usize; 3] = [8 * 1024, 32 * 1024, 128 * 1024];
-/// With more new bytes than this, the whole package is sent, because that upload can be resumed.
-const SENT_MAX_BYTES: u64 = 32 * 1024 * 1024;
+/// The parts that are uploaded at once. Each waits for the disks of a majority, which others should not wait for.
+const UPLOADS_AT_ONCE: usize = 4;
 
-/// Splits a package into parts.
-///
-/// # Errors
-/// If the package cannot be read.
-pub fn parts_of(package: impl Read) -> io::Result<Vec<Part>> {
-    let [min, average, max] = PART_BYTES;
-    StreamCDC::new(package, min, average, max)
-        .map(|part| {
-            let data = part.map_err(io::Error::from)?.data;
-            Ok(Part { length: data.len() as u64, digest: Digest::of(&data) })
-        })
-        .collect()
-}
+/// How often missing parts are uploaded. A part that was there at first may have been deleted meanwhile.
+const ROUNDS_MAX: u32 = 3;
 
 impl Client {
-    /// Uploads the parts of a package that the application's newest source does not have. Returns false if the package
-    /// and that source have too little in common; then use [`Client::upload_package`].
+    /// True if all nodes can read a package that consists of parts.
     ///
     /// # Errors
-    /// See [`Error`]. The store may have deleted the other source, or may run an earlier release.
-    pub async fn upload_changes(
-        &self,
-        application: ApplicationId,
-        package: &PackageReference,
-        file: &Path,
-    ) -> Result<bool, Error> {
-        let stored_source = self.get(&packages::SOURCE, application, &NoQuery {}).await?;
-
-        let path = file.to_owned();
-        let composing = host::spawn_blocking(move || {
-            let recipe = Recipe::of(&stored_source, &parts_of(File::open(&path)?)?);
-            let new_bytes = recipe.sent();
-            let is_worth_it = new_bytes <= SENT_MAX_BYTES && new_bytes < recipe.length() / 2;
-            is_worth_it.then(|| build_body(&recipe, &path)).transpose()
-        });
-        let composed = composing
-            .await
-            .unwrap_or_else(|error| Err(error.into()))
-            .map_err(|source| Error::File { path: PathBuf::from(file), source })?;
-        let Some(body) = composed else {
-            return Ok(false);
-        };
-
-        let action = packages::ASSEMBLE.action;
-        let url = packages::ASSEMBLE.path_to(&(application, package.digest.clone()));
-        let sending =
-            self.transport.send(action, Method::PUT, &url, RetryPolicy::OneRound, |request| request.body(body.clone()));
-        accept(action, sending.await?).await?;
-        Ok(true)
-    }
-}
-
-/// The list of parts, followed by the new bytes.
-fn build_body(recipe: &Recipe, package: &Path) -> io::Result<Bytes> {
-    let mut file = File::open(package)?;
-    let mut body = serde_json::to_vec(recipe)?;
-    body.write_all(b"\n")?;
-
-    let mut start = 0;
-    for piece in &recipe.pieces {
-        if piece.at.is_none() {
-            file.seek(SeekFrom::Start(start))?;
-            (&mut file).take(piece.length).read_to_end(&mut body)?;
+    /// Only if no pacemaker has answered. One that does not know the question is too old.
+    pub async fn supports_parts(&self) -> Result<bool, Error> {
+        match self.get(&packages::PARTS_SUPPORT, (), &NoQuery {}).await {
+            Ok(support) => Ok(support.is_supported),
+            Err(error) if error.is_unreachable() => Err(error),
+            Err(_) => Ok(false),
         }
-        start += piece.length;
     }
 
-    Ok(body.into())
-}
+    /// Stores a package if the cluster has all its parts, and otherwise returns the missing ones.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn store_parts(&self, list: &PartList) -> Result<Vec<Digest>, Error> {
+        Ok(self.change(&packages::STORE_PARTS, (), list, None).await?.missing)
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// Uploads the missing parts from `directory`, where each is named after its digest, and stores the package.
+    ///
+    /// Calls `progress` regularly with the number of bytes that the store has or that have been sent.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn upload_parts(
+        &self,
+        list: &PartList,
+        directory: &Path,
+        progress: &(dyn Fn(u64) + Send + Sync),
+    ) -> Result<(), Error> {
+        let package = list.reference();
+        for _ in 0..=ROUNDS_MAX {
+            let missing = self.store_parts(list).await?;
+            if missing.is_empty() {
+                return Ok(());
+            }
 
-    #[test]
-    fn insertion_changes_at_most_two_parts() {
-        // Numbers without repetition.
-        let numbers = (0_u32..200_000).flat_map(|number| number.wrapping_mul(2_654_435_761).to_be_bytes());
-        let before: Vec<u8> = numbers.collect();
-        let mut after = before.clone();
-        after.splice(400_000..400_000, *b"something new");
+            let parts: Vec<PackageReference> =
+                list.parts.iter().filter(|part| missing.contains(&part.digest)).cloned().collect();
+            let done = AtomicU64::new(package.size - parts.iter().map(|part| part.size).sum::<u64>());
+            let add_progress = |bytes| progress(done.fetch_add(bytes, Ordering::Relaxed) + bytes);
+            stream::iter(parts)
+                .map(|part| self.upload_one_of_parts(part, directory, &add_progress))
+                .buffer_unordered(UPLOADS_AT_ONCE)
+                .try_collect::<()>()
+                .await?;
+        }
 
-        let before = parts_of(&*before).unwrap();
-        let after = parts_of(&*after).unwrap();
+        Err(Error::UploadStuck { digest: package.digest, attempts: ROUNDS_MAX })
+    }
 
-        let is_new = |part: &&Part| !before.contains(part);
-        let new_parts = after.iter().filter(is_new).count();
-        assert!((1..=2).contains(&new_parts), "{new_parts} of {}", after.len());
+    /// Calls `add_progress` with the bytes that were sent since its last call.
+    async fn upload_one_of_parts(
+        &self,
+        part: PackageReference,
+        directory: &Path,
+        add_progress: &(dyn Fn(u64) + Send + Sync),
+    ) -> Result<(), Error> {
+        let reported = AtomicU64::new(0);
+        let progress = |sent: u64| add_progress(sent.saturating_sub(reported.fetch_max(sent, Ordering::Relaxed)));
+        self.upload_package(&part, &directory.join(part.digest.as_str()), &progress).await
     }
 }

@@ -1,7 +1,8 @@
 //! Packages, named by their digest.
 //!
-//! To deploy an application again, a client uploads only what has changed: it reads the parts of the newest source,
-//! and sends a recipe that combines some of them with new bytes.
+//! A client uploads only what has changed. A large package is a [list of parts](crate::parts), and only its new parts
+//! are sent. For a single archive, the client reads the pieces of the newest source, and sends a recipe that combines
+//! some of them with new bytes.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use super::{Access, Content, Endpoint, Json, NoQuery, Octets, Reply, RequestHead
 use crate::digest::Digest;
 use crate::id::ApplicationId;
 use crate::node::Role;
+use crate::parts::PartList;
 use crate::rights::UserRole;
 
 /// The nodes that transfer packages.
@@ -79,6 +81,40 @@ pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .headers(UPLOAD_HEADERS)
 .or(UPLOAD_REPLIES)
 .success_status(200);
+
+/// Ask whether a package may consist of parts.
+pub const PARTS_SUPPORT: Endpoint<(), NoQuery, (), Json<PartsSupport>> =
+    Endpoint::get("/v1/parts", "ask for the format of packages", "Ask whether all nodes can read packages in parts")
+        .access(SENDERS);
+
+/// Store a package that consists of uploaded parts.
+pub const STORE_PARTS: Endpoint<(), NoQuery, Json<PartList>, Json<StoredParts>> = Endpoint::post(
+    "/v1/parts",
+    "store the package",
+    "Store a package that consists of other packages, or learn which of them must be uploaded first",
+)
+.access(SENDERS);
+
+/// List the parts of a package.
+pub const LIST_PARTS: Endpoint<Digest, NoQuery, (), Json<PartList>> =
+    Endpoint::get("/v1/parts/{digest}", "list the parts of the package", "List the parts of a package")
+        .access(TRANSFER_NODES);
+
+/// Whether a package may consist of parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PartsSupport {
+    /// False while a node that runs applications is too old to read parts, or its version is unknown.
+    pub is_supported: bool,
+}
+
+/// The result of storing a list of parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StoredParts {
+    /// The digest by which a deployment names the package.
+    pub digest: Digest,
+    /// The parts to upload before sending the list again. The package is stored only if there are none.
+    pub missing: Vec<Digest>,
+}
 
 /// List the parts of the application's newest source.
 pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Json<SourceView>> = Endpoint::get(

@@ -205,6 +205,7 @@ features! {
         CronCommands: "following and aborting the command of a cron",
         BackupWarnings: "the warnings of a backup",
         RedisFunctions: "the functions of a Redis in its backups",
+        PackageParts: "packages that consist of parts",
         BufferedUploads: "`buffer_uploads`",
     ],
 }

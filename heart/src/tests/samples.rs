@@ -155,6 +155,7 @@ fn subject() -> Subject {
         urls: BTreeMap::new(),
         deployed: None,
         files_of: None,
+        part_times: Vec::new(),
     }
 }
 

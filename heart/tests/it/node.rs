@@ -369,6 +369,7 @@ pub(crate) fn subject() -> Subject {
         urls: BTreeMap::new(),
         deployed: None,
         files_of: None,
+        part_times: Vec::new(),
     }
 }
 

@@ -127,6 +127,7 @@ commands! {
         #[serde(rename = "NoteDelivery")] RecordDelivery
     }
     packages::old { DropVersions, ForgetDeleted }
+    packages::parts { CommitParts }
     packages::stored { CommitPackage, ForgetPackages }
     procedures::first_start { ContinueFirstStart }
     procedures::rebalancing { Rebalance, ContinueRebalancing }

@@ -1,4 +1,6 @@
-//! The packages that pacemakers store. `stored` commits and forgets them, and `old` makes room on a crowded disk.
+//! The packages that pacemakers store. `stored` commits and forgets them, `parts` combines several into one, and `old`
+//! makes room on a crowded disk.
 
 pub mod old;
+pub mod parts;
 pub mod stored;

@@ -5,6 +5,7 @@
 
 mod assembly;
 mod failures;
+mod parts;
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, head, put};
 use bytes::Bytes;
-use common::api::packages::{ASSEMBLE, DOWNLOAD, LOOK_UP, SOURCE, UPLOAD};
+use common::api::packages::{ASSEMBLE, DOWNLOAD, LIST_PARTS, LOOK_UP, PARTS_SUPPORT, SOURCE, STORE_PARTS, UPLOAD};
 use common::api::{UPLOAD_LENGTH, UPLOAD_OFFSET};
 use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
 use common::digest::Digest;
@@ -50,6 +51,9 @@ pub(crate) fn endpoints() -> Vec<Route> {
         raw_route(&LOOK_UP, head(lookup)),
         raw_route(&DOWNLOAD, get(download)),
         raw_route(&UPLOAD, put(upload)),
+        typed_route(&PARTS_SUPPORT, parts::support),
+        typed_route(&STORE_PARTS, parts::store),
+        typed_route(&LIST_PARTS, parts::list),
         typed_route(&SOURCE, assembly::source),
         raw_route(&ASSEMBLE, put(assembly::assemble)),
     ]
@@ -59,6 +63,10 @@ async fn lookup(State(api): State<Arc<Api>>, caller: Caller, Path(digest): Path<
     let file = incoming(&api, &caller, &digest).await;
     if !file.is_shared() {
         return Err(not_found(&digest, received_bytes(&api, file).await?));
+    }
+
+    if digest.is_list() {
+        return parts::renew(&api, &digest).await.map(size_response);
     }
 
     let stored = stored(&api, &digest).await?;
@@ -84,14 +92,27 @@ pub(crate) async fn check_usable(api: &Api, caller: &Caller, digest: &Digest) ->
         return Err(no_package(digest).into());
     }
 
+    if digest.is_list() {
+        return parts::intact_list(api, digest).await.map(drop);
+    }
+
     let is_known = committed_size(api, digest).is_some();
-    if is_known && stored(api, digest).await?.is_none() && !api.packages.fetches.is_on_peer(digest).await {
+    if is_known && is_lost(api, digest).await? {
         return Err(not_found(digest, received_bytes(api, digest).await?));
     }
     Ok(())
 }
 
+/// True if no pacemaker has the bytes of an archive.
+async fn is_lost(api: &Api, digest: &Digest) -> ApiResult<bool> {
+    Ok(stored(api, digest).await?.is_none() && !api.packages.fetches.is_on_peer(digest).await)
+}
+
 async fn download(State(api): State<Arc<Api>>, Path(digest): Path<Digest>, headers: HeaderMap) -> ApiResult<Response> {
+    if digest.is_list() {
+        return Err(parts::not_an_archive(&digest));
+    }
+
     let local_size = stored(&api, &digest).await?;
     if local_size.is_none() && committed_size(&api, &digest).is_none() {
         // The package may have been committed a moment ago, through another pacemaker.
@@ -261,7 +282,12 @@ async fn commit(api: &Api, digest: Digest, received: UploadProgress, uploader: O
         api.packages.pushes.to_majority(&package).await.map_err(|error| push_failed(&error, &package))?;
     }
 
-    let mut command = Command::CommitPackage(CommitPackage { package });
+    propose_as(api, Command::CommitPackage(CommitPackage { package }), uploader).await?;
+    Ok(false)
+}
+
+/// Commits a package, and records its `uploader`, if it has one.
+async fn propose_as(api: &Api, mut command: Command, uploader: Option<Author>) -> ApiResult<()> {
     if uploader.is_some() {
         let key = random_key().ok_or_else(|| {
             let reason = io::Error::other("could not generate random bytes");
@@ -269,8 +295,7 @@ async fn commit(api: &Api, digest: Digest, received: UploadProgress, uploader: O
         })?;
         command = command.with_key(key).with_author(uploader);
     }
-    propose(api, command).await?;
-    Ok(false)
+    propose(api, command).await
 }
 
 /// The upload of a package. Users who may not use the package can only continue what they have sent themselves.

@@ -102,8 +102,15 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
     ];
     // Where there are no certificates, a pacemaker is a node like others.
     // The endpoints of the account, its SSH keys and its approvals answer that a node has none.
-    let allowed_under =
-        ["/v1/approvals", "/v1/approvers", "/v1/packages/", "/v1/replicas/", "/v1/account", "/v1/ssh-keys"];
+    let allowed_under = [
+        "/v1/approvals",
+        "/v1/approvers",
+        "/v1/packages/",
+        "/v1/parts",
+        "/v1/replicas/",
+        "/v1/account",
+        "/v1/ssh-keys",
+    ];
 
     for (method, path) in list_operations(&pacemaker).await {
         let operation = format!("{method} {path}");

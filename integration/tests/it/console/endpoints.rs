@@ -11,7 +11,8 @@ const UNUSED: [(&str, &str); 7] = [
     (
         "A page runs `pm`, which calls it.",
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN imports::FINISH \
-         jobs::SET_FINDINGS packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
+         jobs::SET_FINDINGS packages::ASSEMBLE packages::STORE_PARTS packages::UPLOAD recovery::RECOVER \
+         services::ADD services::IMPORT",
     ),
     ("The Configuration page makes this change through a document.", "definitions::SET keep::CHANGE"),
     (

@@ -61,6 +61,7 @@ impl LogCommand for CommitPackage {
             committed: now,
             uploaders: Vec::new(),
             was_used: false,
+            parts: Vec::new(),
         });
         record.committed = now;
         record.was_used = false;
@@ -94,20 +95,25 @@ impl LogCommand for ForgetPackages {
     /// needed by now.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        for digest in unused_packages(change.state, now) {
-            if self.digests.contains(&digest) {
-                change.state.packages.remove(&digest);
-            }
-        }
+        let unused = unused_packages(change.state, now);
+        let forgotten: BTreeSet<&Digest> = unused.intersection(&self.digests).collect();
+
+        // The lists of an unused part are unused too, and must not outlive it.
+        change.state.packages.retain(|digest, record| {
+            !forgotten.contains(digest) && !record.parts.iter().any(|part| forgotten.contains(part))
+        });
         Ok(Outcome::Done)
     }
 }
 
-/// Every package that a kept version needs, which the garbage collector must keep.
+/// Every package that a kept version needs, and their parts, which the garbage collector must keep.
 ///
 /// A package that was just uploaded and not deployed yet is not among them.
 pub fn referenced_packages(state: &State) -> BTreeSet<Digest> {
-    references(state).map(|package| package.digest.clone()).collect()
+    let packages: BTreeSet<&Digest> = references(state).map(|package| &package.digest).collect();
+    let parts = packages.iter().flat_map(|digest| state.parts_of(digest));
+    let all: BTreeSet<&Digest> = parts.chain(packages.iter().copied()).collect();
+    all.into_iter().cloned().collect()
 }
 
 /// Every reference to a package by a version, a backup, a deleted application or a point.
@@ -124,12 +130,15 @@ pub fn references(state: &State) -> impl Iterator<Item = &PackageReference> {
 /// than [`PACKAGE_GRACE`].
 pub fn unused_packages(state: &State, now: Timestamp) -> BTreeSet<Digest> {
     let referenced = referenced_packages(state);
+    let is_expendable = |record: &PackageRecord| record.was_used || now.since(record.committed) > PACKAGE_GRACE;
+    let awaited_parts: BTreeSet<&Digest> =
+        state.packages.values().filter(|record| !is_expendable(record)).flat_map(|record| &record.parts).collect();
+
     state
         .packages
         .iter()
         .filter(|(digest, record)| {
-            let is_expendable = record.was_used || now.since(record.committed) > PACKAGE_GRACE;
-            is_expendable && !referenced.contains(*digest)
+            is_expendable(record) && !referenced.contains(*digest) && !awaited_parts.contains(*digest)
         })
         .map(|(digest, _)| digest.clone())
         .collect()

@@ -39,12 +39,12 @@ fn bytes_of_points(state: &State) -> u64 {
         backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR)
     });
     let stored = backups.map(|backup| &backup.content).chain(point_packages(state));
-    let mut sizes: BTreeMap<_, _> = stored.map(|content| (&content.digest, content.size)).collect();
+    let mut sizes: BTreeMap<_, _> = stored.flat_map(|content| state.archives_of(content)).collect();
 
     // Packages that a release still uses would be stored anyway.
     let releases = protected(state).flat_map(|application| application.versions.values());
-    for package in releases.flat_map(Version::packages) {
-        sizes.remove(&package.digest);
+    for (archive, _) in releases.flat_map(Version::packages).flat_map(|package| state.archives_of(package)) {
+        sizes.remove(archive);
     }
 
     sizes.into_values().fold(0, u64::saturating_add)

@@ -12,6 +12,7 @@ use common::api::protection::ReturnPoint;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
+use common::digest::Digest;
 use common::id::{
     ApplicationId, ApplicationName, Generation, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId, ServiceName,
     VersionId, VersionNumber, WorkspaceId,
@@ -291,6 +292,9 @@ pub struct Version {
     pub manifest: String,
     /// The uploaded package.
     pub source: PackageReference,
+    /// For each part of the source, the time of the deployment since which it is unchanged. Its files get this time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub part_times: Vec<Timestamp>,
     /// The built package. None until it is built.
     #[serialize_always]
     pub package: Option<PackageReference>,
@@ -606,6 +610,9 @@ pub struct PackageRecord {
     /// and it can be deleted as soon as nothing needs it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_used: bool,
+    /// The archives that it consists of, in order; empty if it is an archive itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Digest>,
 }
 
 /// A switchover from one version to another.

@@ -14,6 +14,7 @@ use common::protocol::Feature;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
+use common::time::Timestamp;
 use common::version_checks::{check_spec, crons_of};
 use serde::{Deserialize, Serialize};
 
@@ -257,6 +258,7 @@ impl Deploy {
             former_hostname: None,
             spec: policy::with_workspace(change.state, &application, &self.spec),
             manifest: self.manifest.clone(),
+            part_times: part_times(change.state, &application, &source, change.now()),
             source,
             state: if package.is_some() { VersionState::Prepared } else { VersionState::New },
             package,
@@ -287,6 +289,16 @@ impl Deploy {
 
         (application, version)
     }
+}
+
+/// The times for the parts of a new source. A part keeps its time if the newest version has it too, so that nodes can
+/// share its files. All other parts get the present, so the time of a file grows whenever its content changes.
+fn part_times(state: &State, application: &Application, source: &PackageReference, now: Timestamp) -> Vec<Timestamp> {
+    let unchanged: BTreeMap<&Digest, &Timestamp> = match application.versions.values().next_back() {
+        Some(newest) => state.parts_of(&newest.source.digest).iter().zip(&newest.part_times).collect(),
+        None => BTreeMap::new(),
+    };
+    state.parts_of(&source.digest).iter().map(|part| unchanged.get(part).map_or(now, |time| **time)).collect()
 }
 
 fn find_package(state: &State, digest: &Digest) -> Result<PackageReference, Rejection> {

@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ApplicationName, ChannelId, InstanceId, NodeId, 
 use common::node::Role;
 use common::workspace::DEFAULT_WORKSPACE;
 
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::certificates::DnsZone;
 use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
@@ -44,6 +44,23 @@ impl State {
     /// True if the package was committed.
     pub fn has_package(&self, digest: &Digest) -> bool {
         self.packages.contains_key(digest)
+    }
+
+    /// The parts of a package; none if it is an archive, or unknown.
+    pub fn parts_of(&self, digest: &Digest) -> &[Digest] {
+        self.packages.get(digest).map_or(&[], |record| &record.parts)
+    }
+
+    /// The packages that have bytes of their own, which pacemakers store. Lists of parts are only in the state.
+    pub fn archives(&self) -> impl Iterator<Item = (&Digest, &PackageRecord)> {
+        self.packages.iter().filter(|(digest, _)| !digest.is_list())
+    }
+
+    /// The archives with the files of a package, and their sizes: its parts, or else the package itself.
+    pub fn archives_of<'a>(&'a self, package: &'a PackageReference) -> impl Iterator<Item = (&'a Digest, u64)> {
+        let whole = (!package.digest.is_list()).then_some((&package.digest, package.size));
+        let parts = self.parts_of(&package.digest).iter();
+        parts.filter_map(|part| Some((part, self.packages.get(part)?.size))).chain(whole)
     }
 
     pub(crate) fn package(&self, digest: &Digest) -> Option<PackageReference> {

@@ -40,6 +40,11 @@ pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResul
         return Err(Failure::not_found("package_not_found", "The application has no source yet."));
     };
 
+    // A list has no bytes that a recipe could copy.
+    if package.is_list() {
+        return Ok(SourceView { package, parts: Vec::new() });
+    }
+
     let file = open(&api, &package).await?;
     let parts = pacemaker_raft::thread::spawn_blocking(move || parts_of(file))
         .await

@@ -46,7 +46,7 @@ pub(super) static KIND: StoredFiles =
     StoredFiles { name: "package", directory: "packages", replicas: REPLICA_PACKAGES, referenced };
 
 fn referenced(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
-    Box::new(state.packages().iter().map(|(digest, record)| ReferencedFile {
+    Box::new(state.archives().map(|(digest, record)| ReferencedFile {
         digest,
         size: record.size,
         since: record.committed,

@@ -55,7 +55,9 @@ fn owners(state: &State) -> Owners<'_> {
                 owners.packages.insert(&toolchain.package.digest, (*id, |row| &mut row.toolchains));
             }
             for package in version.own_packages() {
-                owners.packages.insert(&package.digest, (*id, |row| &mut row.versions));
+                for digest in state.parts_of(&package.digest).iter().chain([&package.digest]) {
+                    owners.packages.insert(digest, (*id, |row| &mut row.versions));
+                }
             }
         }
     }

@@ -304,6 +304,8 @@ fn subject(state: &State, application: &Application, version: &Version) -> Optio
         .repeats
         .and_then(|number| application.versions.get(&number))
         .filter(|origin| origin.package == version.package);
+    // The files of a built package have their own times.
+    let is_source = version.package.as_ref().is_none_or(|package| *package == version.source);
 
     Some(Subject {
         application_id: application.id,
@@ -316,6 +318,7 @@ fn subject(state: &State, application: &Application, version: &Version) -> Optio
         urls: public_urls(state, application, version),
         deployed: Some(origin.unwrap_or(version).created),
         files_of: origin.map(|origin| origin.id),
+        part_times: if is_source { origin.unwrap_or(version).part_times.clone() } else { Vec::new() },
     })
 }
 

@@ -65,6 +65,7 @@ pub fn task(
             urls: BTreeMap::new(),
             deployed: None,
             files_of: None,
+            part_times: Vec::new(),
         },
         instance_type,
         package: PackageReference::empty(),

@@ -1,6 +1,6 @@
 //! Chooses what to drop from a crowded disk: the versions with the oldest packages, and then deleted applications.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use common::assignment::PackageReference;
 use common::digest::Digest;
@@ -26,6 +26,7 @@ pub fn packages_to_drop(state: &State, bytes: u64, now: Timestamp) -> (Vec<DropV
 
     let mut freed = unused_packages(state, now)
         .iter()
+        .filter(|digest| !digest.is_list())
         .filter_map(|digest| state.packages().get(digest))
         .fold(0, |sum: u64, record| sum.saturating_add(record.size));
     // True while too little has been freed. Each call counts `size` as freed.
@@ -35,17 +36,18 @@ pub fn packages_to_drop(state: &State, bytes: u64, now: Timestamp) -> (Vec<DropV
         is_needed
     };
 
-    let mut candidates: Vec<OldPackage> = state.applications().values().flat_map(old_packages).collect();
+    let mut candidates: Vec<OldPackage> =
+        state.applications().values().flat_map(|application| old_packages(state, application)).collect();
     candidates.sort_by_key(|package| package.last_deployed);
     let drop_commands =
         candidates.into_iter().take_while(|package| is_needed(package.size)).map(|package| package.command).collect();
 
-    let in_use: BTreeSet<_> = state.all_versions().flat_map(Version::packages).map(|package| &package.digest).collect();
+    let in_use = archives(state, state.all_versions().flat_map(Version::packages));
     let forget_commands = state
         .deleted_applications()
         .iter()
         .filter(|deleted| {
-            let size = total_size(deleted.packages().filter(|package| !in_use.contains(&package.digest)));
+            let size = size_without(&archives(state, deleted.packages()), &in_use);
             size >= WORTHWHILE_BYTES && is_needed(size)
         })
         .map(|deleted| ForgetDeleted {
@@ -58,22 +60,31 @@ pub fn packages_to_drop(state: &State, bytes: u64, now: Timestamp) -> (Vec<DropV
     (drop_commands, forget_commands)
 }
 
-/// The bytes that packages take, each counted once.
-fn total_size<'a>(packages: impl Iterator<Item = &'a PackageReference>) -> u64 {
-    let sizes: BTreeMap<_, _> = packages.map(|package| (&package.digest, package.size)).collect();
-    sizes.into_values().fold(0, u64::saturating_add)
+/// The sizes of archives.
+type Archives<'a> = BTreeMap<&'a Digest, u64>;
+
+/// The archives that packages consist of.
+fn archives<'a>(state: &'a State, packages: impl Iterator<Item = &'a PackageReference>) -> Archives<'a> {
+    packages.flat_map(|package| state.archives_of(package)).collect()
+}
+
+/// The bytes of the `archives` that are not among the `remaining` ones.
+fn size_without(archives: &Archives<'_>, remaining: &Archives<'_>) -> u64 {
+    let freed = archives.iter().filter(|(digest, _)| !remaining.contains_key(*digest));
+    freed.map(|(_, size)| *size).fold(0, u64::saturating_add)
 }
 
 /// A package that an application can do without.
 struct OldPackage {
     last_deployed: Timestamp,
+    /// The bytes that no newer package shares.
     size: u64,
     /// The command that drops the versions that use the package.
     command: DropVersions,
 }
 
 /// The packages that an application can do without, if they are large enough to be worth dropping.
-fn old_packages(application: &Application) -> Vec<OldPackage> {
+fn old_packages(state: &State, application: &Application) -> Vec<OldPackage> {
     let mut by_source: BTreeMap<&Digest, Vec<&Version>> = BTreeMap::new();
     for version in application.versions.values() {
         by_source.entry(&version.source.digest).or_default().push(version);
@@ -85,16 +96,23 @@ fn old_packages(application: &Application) -> Vec<OldPackage> {
     let has_worked = |version: &&Version| !version.is_untried && version.auto_rollback_reason.is_none();
     let mut fallbacks = 0_usize;
     let mut packages = Vec::new();
+    let mut kept = Archives::new();
+    let mut newer = Archives::new();
     for (age, versions) in groups.into_iter().rev().enumerate() {
         let is_fallback = fallbacks < PACKAGES_KEPT && versions.iter().any(has_worked);
         fallbacks = fallbacks.saturating_add(usize::from(is_fallback));
         let is_old = age >= PACKAGES_KEPT && !is_fallback;
+
+        let own = archives(state, versions.iter().flat_map(|version| version.own_packages()));
+        let size = size_without(&own, &newer);
+        newer.extend(&own);
         if !is_old || !versions.iter().all(|version| is_dispensable(application, version)) {
+            kept.extend(own);
             continue;
         }
 
-        let size = total_size(versions.iter().flat_map(|version| version.own_packages()));
-        if size >= WORTHWHILE_BYTES
+        // A part that old packages share is freed only when all of them are dropped.
+        if size_without(&own, &kept) >= WORTHWHILE_BYTES
             && let Some(newest) = versions.last()
         {
             let command = DropVersions {

@@ -68,7 +68,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         nodes [DRAIN UNDRAIN]
         notifications [TEST HEARTBEAT SET_HEARTBEAT]
         offers [CHECK]
-        packages [LOOK_UP UPLOAD ASSEMBLE]
+        packages [LOOK_UP UPLOAD ASSEMBLE PARTS_SUPPORT STORE_PARTS]
         protection [BEGIN REJECT]
         recovery [RECOVER]
         registries [ADD REMOVE]

@@ -83,7 +83,8 @@ impl ClusterBackup {
         let encoded = Bytes::from(small_file(files.next(), STATE_FILE)?);
         let state = StateCopy::decode(&encoded)?;
 
-        let mut unread_packages: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
+        let mut unread_packages: BTreeSet<Digest> =
+            state.state().archives().map(|(digest, _)| digest.clone()).collect();
         let last_file = loop {
             let mut file = files.next().ok_or(BackupError::Incomplete)?.map_err(|_| BackupError::Incomplete)?;
             let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();

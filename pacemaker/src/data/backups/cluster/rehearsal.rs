@@ -116,9 +116,10 @@ impl OpenedBackup<'_> {
             }
 
             let package = application.current_version().and_then(|version| version.package.as_ref());
+            let mut archives = package.into_iter().flat_map(|package| state.archives_of(package));
             outcomes.push(ApplicationOutcome {
                 name: state.application_argument(application.id),
-                has_code: package.is_none_or(|package| !self.backup.missing.contains(&package.digest)),
+                has_code: archives.all(|(digest, _)| !self.backup.missing.contains(digest)),
                 services,
             });
         }

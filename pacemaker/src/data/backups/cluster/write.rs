@@ -51,8 +51,7 @@ impl BackupWriter {
             // Pin the packages, because the cluster may forget a package before its turn comes.
             let packages: Vec<_> = copy
                 .state()
-                .packages()
-                .iter()
+                .archives()
                 .map(|(digest, record)| {
                     (store.pin(digest), PackageReference { digest: digest.clone(), size: record.size })
                 })
