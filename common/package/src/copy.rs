@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use common::assignment::Subject;
+use common::time::Timestamp;
 use host::set_owner;
 use rustix::fs::OFlags;
 
@@ -15,12 +16,14 @@ use super::pack::NO_TIME;
 /// The time for files that have no time of their own. It is the same on every node, and later for a later version, so
 /// that browsers that ask for changes get them.
 pub fn time_of_deployment(subject: &Subject) -> SystemTime {
-    let now = SystemTime::now();
-    let Some(deployed) = subject.deployed else { return now };
+    subject.deployed.map_or_else(SystemTime::now, time_of_files)
+}
 
+/// The time for the files of a deployment at this time of the cluster.
+pub fn time_of_files(deployed: Timestamp) -> SystemTime {
     // Whole seconds, as in packages. If the cluster's clock is ahead, the files would be from the future.
     let since_epoch = Duration::from_secs(deployed.0 / 1000);
-    now.min(SystemTime::UNIX_EPOCH + since_epoch)
+    SystemTime::now().min(SystemTime::UNIX_EPOCH + since_epoch)
 }
 
 /// Copies the tree `from` to `to`, which must not exist, with modes, times and symbolic links.
@@ -64,20 +67,26 @@ pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32
 
 fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
     let no_follow = i32::try_from(OFlags::NOFOLLOW.bits()).map_err(io::Error::other)?;
-    let mut source = OpenOptions::new().read(true).custom_flags(no_follow).open(from)?;
+    let source = OpenOptions::new().read(true).custom_flags(no_follow).open(from)?;
     let metadata = source.metadata()?;
     let mode = metadata.permissions().mode();
 
-    let mut target = OpenOptions::new().write(true).create_new(true).mode(mode).open(to)?;
-    if rustix::fs::ioctl_ficlone(&target, &source).is_err() {
-        // Uses copy_file_range, or plain reads if the kernel does not support it.
-        io::copy(&mut source, &mut target)?;
-    }
+    let target = OpenOptions::new().write(true).create_new(true).mode(mode).open(to)?;
+    copy_content(&source, &target)?;
 
     target.set_modified(modification_time(&metadata, deployed)?)?;
     set_owner(to, owner)?;
     // The umask was applied to the mode at creation.
     target.set_permissions(fs::Permissions::from_mode(mode))
+}
+
+/// Fills an empty file with the content of another. They share their blocks if the file system supports it.
+pub(super) fn copy_content(mut source: &File, mut target: &File) -> io::Result<()> {
+    if rustix::fs::ioctl_ficlone(target, source).is_err() {
+        // Uses copy_file_range, or plain reads if the kernel does not support it.
+        io::copy(&mut source, &mut target)?;
+    }
+    Ok(())
 }
 
 fn modification_time(metadata: &fs::Metadata, deployed: SystemTime) -> io::Result<SystemTime> {

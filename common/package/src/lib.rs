@@ -5,6 +5,9 @@
 //! archives: it refuses anything that could leave the destination, gain other rights or fill the disk, and then leaves
 //! nothing behind. [`copy_tree`] creates an instance's own writable copy of an unpacked package.
 //!
+//! A large directory is packed in parts, which `split` chooses so that a changed file changes only its own part. A node
+//! calls [`extract`] once for each part, and [`assemble`] for each release, which only links the extracted files.
+//!
 //! Symbolic links are packed and unpacked unchanged, wherever they lead. Applications may follow them, but nothing
 //! here ever does.
 
@@ -18,18 +21,23 @@ mod left_out;
 mod limits;
 mod macos;
 mod pack;
+mod parts;
 mod rules;
+mod split;
 #[cfg(target_os = "linux")]
 mod unpack;
 
 pub use build_context::BuildContext;
 pub use contents::{Contents, EXCLUDED_NAMES, Exemptions, PMIGNORE, PULLED_HEADER};
 #[cfg(target_os = "linux")]
-pub use copy::{copy_tree, time_of_deployment};
+pub use copy::{copy_tree, time_of_deployment, time_of_files};
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;
 pub use left_out::{Reason, SkippedFile};
 pub use limits::Limits;
-pub use pack::Packed;
+pub use pack::{IMAGES_DIRECTORY, Packed};
+pub use parts::{KnownParts, PackedParts};
 #[cfg(target_os = "linux")]
-pub use unpack::{ImageTree, Owners, UnpackError, UnpackSummary, unpack};
+pub use unpack::{
+    ArchiveKind, Assembly, ImageTree, Owners, Sharing, UnpackError, UnpackSummary, assemble, extract, unpack,
+};

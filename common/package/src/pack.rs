@@ -17,10 +17,15 @@ use common::digest::Hasher;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use tar::{Builder, EntryType, Header};
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::contents::{BLOCK_BYTES, Contents, Entry, EntryKind, Origin, is_gone, open_directory, padded, read_error};
 use super::error::PackError;
 use super::left_out::{Reason, SkippedFile};
+use super::split::PartRange;
+
+/// The directory of a built package with its images.
+pub const IMAGES_DIRECTORY: &str = ".pm-images";
 
 /// The time of all files in a package of a source, and of files without a time: seconds since 1970.
 ///
@@ -28,6 +33,10 @@ use super::left_out::{Reason, SkippedFile};
 /// would cache a page for years because its file seems so old, and never request the next version. It is a day in
 /// 2001, because zip supports no time before 1980.
 pub(super) const NO_TIME: u64 = 1_000_000_000;
+
+/// The time, in the parts of a build, of files whose time nothing reads. Their real times would change a part although
+/// its content is the same. Compiled Python has the time of its source in its header.
+const IRRELEVANT_TIME: u64 = NO_TIME + 1;
 
 /// zstd's default level: 230 MB/s on one core. Higher levels reduce the size by only a few percent.
 const COMPRESSION_LEVEL: i32 = 3;
@@ -49,6 +58,25 @@ pub struct Packed {
     pub reference: PackageReference,
     /// Files that are not in the package although no rule excludes them.
     pub left_out: Vec<SkippedFile>,
+}
+
+/// An archive to write.
+pub(super) struct ArchiveRequest<'a> {
+    /// None for the whole package.
+    pub(super) part: Option<&'a PartRange>,
+    pub(super) out: &'a Path,
+    /// The most compressed bytes.
+    pub(super) limit: u64,
+    pub(super) progress: &'a dyn Fn(u64),
+}
+
+/// An archive that has been written.
+pub(super) struct WrittenArchive {
+    pub(super) reference: PackageReference,
+    /// A hash of the uncompressed bytes.
+    pub(super) fingerprint: String,
+    /// The files that were listed, but could not be packed.
+    pub(super) left_out: Vec<SkippedFile>,
 }
 
 /// Why an attempt ended.
@@ -74,11 +102,25 @@ impl Contents {
     /// # Errors
     /// Names what could not be packed, and why.
     pub fn pack(&self, out: &Path, progress: &dyn Fn(u64)) -> Result<Packed, PackError> {
+        let archive =
+            self.write_archive(&ArchiveRequest { part: None, out, limit: self.compressed_limit(), progress })?;
+        let left_out = self.skipped.iter().cloned().chain(archive.left_out).collect();
+        Ok(Packed { reference: archive.reference, left_out })
+    }
+
+    /// The fingerprint that an archive would have. None if its files are changing or unreadable, which writing it
+    /// reports.
+    pub(super) fn fingerprint_archive(&self, request: &ArchiveRequest<'_>) -> Option<String> {
+        let (output, left_out) = self.add_entries(request, &BTreeSet::new(), None).ok()?;
+        left_out.is_empty().then(|| output.fingerprint())
+    }
+
+    pub(super) fn write_archive(&self, request: &ArchiveRequest<'_>) -> Result<WrittenArchive, PackError> {
         let mut shrunk = BTreeSet::new();
         let mut skipped = BTreeSet::new();
 
         let result = loop {
-            match self.try_pack(out, &skipped, progress) {
+            match self.try_write(request, &skipped) {
                 Ok(packed) => break Ok(packed),
                 Err(Stop::Failed(error)) => break Err(error),
                 // This may happen once, for example when a log is rotated. But a file that is written all the time is
@@ -93,42 +135,61 @@ impl Contents {
 
         if result.is_err() {
             // An error here is ignored, because the first error matters.
-            drop(fs::remove_file(out));
+            drop(fs::remove_file(request.out));
         }
         result
     }
 
-    fn try_pack(&self, out: &Path, skipped: &BTreeSet<PathBuf>, progress: &dyn Fn(u64)) -> Result<Packed, Stop> {
-        let write_error = |source| PackError::Write { path: out.to_owned(), source };
+    fn try_write(&self, request: &ArchiveRequest<'_>, skipped: &BTreeSet<PathBuf>) -> Result<WrittenArchive, Stop> {
+        let write_error = |source| self.write_error(request.out, source);
         let counted_file = CountedFile {
-            file: File::create(out).map_err(write_error)?,
+            file: File::create(request.out).map_err(write_error)?,
             hasher: Hasher::default(),
             size: 0,
-            limit: self.compressed_limit(),
+            limit: request.limit,
         };
-        let frames = Frames::new(counted_file).map_err(write_error)?;
+        let mut frames = Frames::new(counted_file).map_err(write_error)?;
+
+        let (output, left_out) = self.add_entries(request, skipped, Some(&mut frames))?;
+        let fingerprint = output.fingerprint();
+
+        let finished = frames.finish().map_err(write_error)?;
+        let reference = PackageReference { digest: finished.hasher.finish(), size: finished.size };
+        Ok(WrittenArchive { reference, fingerprint, left_out })
+    }
+
+    /// Passes the requested entries and the end mark to an output. Also returns the files that were left out.
+    fn add_entries<'a>(
+        &self,
+        request: &ArchiveRequest<'_>,
+        skipped: &BTreeSet<PathBuf>,
+        frames: Option<&'a mut Frames>,
+    ) -> Result<(Output<'a>, Vec<SkippedFile>), Stop> {
         let mut packer = Packer {
             contents: self,
-            out,
+            part: request.part,
+            out: request.out,
             skipped,
-            progress,
+            progress: request.progress,
             done: 0,
-            left_out: self.skipped.clone(),
+            left_out: Vec::new(),
             buffer: Vec::new(),
-            builder: Builder::new(frames),
+            builder: Builder::new(Output { hasher: Xxh3Default::new(), frames }),
         };
 
         let root = open_directory(CWD, &self.directory, OFlags::empty())
             .map_err(|errno| packer.read_error(Path::new(""), errno.into()))?;
         packer.add_all(&root, Path::new(""), &self.entries)?;
 
-        let left_out = std::mem::take(&mut packer.left_out);
-        let finished =
-            packer.builder.into_inner().and_then(Frames::finish).map_err(|source| self.write_error(out, source))?;
-        Ok(Packed { reference: PackageReference { digest: finished.hasher.finish(), size: finished.size }, left_out })
+        let output = packer.builder.into_inner().map_err(|source| self.write_error(request.out, source))?;
+        Ok((output, packer.left_out))
     }
 
-    const fn compressed_limit(&self) -> u64 {
+    pub(super) fn too_large(&self) -> PackError {
+        PackError::PackageTooLarge { limit: self.compressed_limit(), largest: self.largest.clone() }
+    }
+
+    pub(super) const fn compressed_limit(&self) -> u64 {
         match self.origin {
             Origin::Source => SOURCE_MAX_BYTES,
             Origin::Build => PACKAGE_MAX_BYTES,
@@ -137,7 +198,7 @@ impl Contents {
 
     fn write_error(&self, out: &Path, source: io::Error) -> PackError {
         if source.get_ref().is_some_and(|inner| inner.is::<TooLarge>()) {
-            return PackError::PackageTooLarge { limit: self.compressed_limit(), largest: self.largest.clone() };
+            return self.too_large();
         }
         PackError::Write { path: out.to_owned(), source }
     }
@@ -223,8 +284,35 @@ impl Write for Frames {
     }
 }
 
-struct Packer<'a> {
+/// Hashes an uncompressed archive, and passes it on if it is to be written.
+struct Output<'a> {
+    hasher: Xxh3Default,
+    frames: Option<&'a mut Frames>,
+}
+
+impl Output<'_> {
+    fn fingerprint(self) -> String {
+        format!("{:032x}", self.hasher.digest128())
+    }
+}
+
+impl Write for Output<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.hasher.update(bytes);
+        if let Some(frames) = &mut self.frames {
+            frames.write_all(bytes)?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Packer<'a, 'output> {
     contents: &'a Contents,
+    part: Option<&'a PartRange>,
     out: &'a Path,
     /// Files that are skipped because they change all the time.
     skipped: &'a BTreeSet<PathBuf>,
@@ -232,20 +320,25 @@ struct Packer<'a> {
     done: u64,
     left_out: Vec<SkippedFile>,
     buffer: Vec<u8>,
-    builder: Builder<Frames>,
+    builder: Builder<Output<'output>>,
 }
 
-impl Packer<'_> {
+impl Packer<'_, '_> {
     fn add_all(&mut self, parent: &OwnedFd, relative: &Path, entries: &[Entry]) -> Result<(), Stop> {
-        for entry in entries {
+        for entry in self.part.map_or(entries, |part| part.select(relative, entries)) {
             let path = relative.join(&entry.name);
-            self.builder.get_mut().begin_at(&path).map_err(|source| self.contents.write_error(self.out, source))?;
+            if let Some(frames) = &mut self.builder.get_mut().frames {
+                frames.begin_at(&path).map_err(|source| self.contents.write_error(self.out, source))?;
+            }
+
             match &entry.kind {
                 EntryKind::Directory { mode, modified, entries } => {
                     match open_directory(parent, &entry.name, OFlags::NOFOLLOW) {
                         Ok(directory) => {
-                            let mut header = self.header(EntryType::Directory, *mode, *modified, 0);
-                            self.append(&mut header, &path, &[])?;
+                            if !self.part.is_some_and(|part| part.continues(&path)) {
+                                let mut header = self.header(EntryType::Directory, *mode, *modified, 0);
+                                self.append(&mut header, &path, &[])?;
+                            }
                             self.add_all(&directory, &path, entries)?;
                         }
                         Err(errno) => self.on_open_error(path, errno)?,
@@ -291,6 +384,9 @@ impl Packer<'_> {
 
         let mode = metadata.permissions().mode();
         let mut header = self.header(EntryType::Regular, mode, metadata.mtime(), metadata.len());
+        if self.part.is_some() && self.contents.origin == Origin::Build {
+            leave_out_irrelevant(&mut header, &path);
+        }
         if metadata.len() > READ_AHEAD_BYTES {
             return self.add_large_file(file, &mut header, path, metadata.len());
         }
@@ -333,6 +429,8 @@ impl Packer<'_> {
         let (mode, modified) = match self.contents.origin {
             Origin::Source if self.contents.keeps_modes => (mode & 0o777, NO_TIME),
             Origin::Source => (plain_mode(mode), NO_TIME),
+            // Each build changes the times of directories and links, which would change all parts.
+            Origin::Build if self.part.is_some() && kind != EntryType::Regular => (mode & 0o777, NO_TIME),
             // A time before 1970 can only be a mistake.
             Origin::Build => (mode & 0o777, u64::try_from(modified).unwrap_or(0)),
         };
@@ -361,6 +459,16 @@ impl Packer<'_> {
 
     fn read_error(&self, relative: &Path, source: io::Error) -> PackError {
         read_error(&self.contents.directory, relative, source)
+    }
+}
+
+/// Replaces the times and modes that differ between builds, but that no program uses.
+fn leave_out_irrelevant(header: &mut Header, path: &Path) {
+    if path.starts_with(IMAGES_DIRECTORY) {
+        header.set_mode(0o644);
+        header.set_mtime(IRRELEVANT_TIME);
+    } else if path.parent().is_some_and(|parent| parent.ends_with("__pycache__")) {
+        header.set_mtime(IRRELEVANT_TIME);
     }
 }
 

@@ -2,8 +2,13 @@
 //!
 //! `archive` reads the entries one by one, and `layout` writes them to disk. This file applies the limits. Anything
 //! doubtful is an error: an archive that two programs could read differently is refused.
+//!
+//! Parts take a detour, so that each is read only once: `extracted` stores their entries and files, and `assembly`
+//! passes those to `layout`, with the same checks.
 
 mod archive;
+mod assembly;
+mod extracted;
 mod layer;
 mod layout;
 mod stream;
@@ -14,6 +19,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use archive::{Archive, EntryKind};
+pub use assembly::{Assembly, Sharing, assemble};
+pub use extracted::{ArchiveKind, extract};
 use host::remove_if_present;
 pub use layer::{ImageTree, Owners};
 use layout::Layout;
@@ -47,6 +54,13 @@ pub struct UnpackSummary {
     pub bytes: u64,
     /// The size of these files in whole blocks, as on disk.
     pub bytes_on_disk: u64,
+}
+
+impl UnpackSummary {
+    /// The number of files, directories and links.
+    pub const fn entries(&self) -> u64 {
+        self.files + self.directories + self.links
+    }
 }
 
 /// Why a package could not be unpacked. Nothing is left at the destination.
@@ -117,9 +131,17 @@ impl UnpackError {
 /// # Errors
 /// Says what was refused or failed. `destination` is then removed, unless it existed before.
 pub fn unpack(package: impl Read, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
+    create_or_remove(destination, || unpack_into(package, destination, limits))
+}
+
+/// Creates the directory `destination`, and removes it again if it cannot be filled.
+fn create_or_remove(
+    destination: &Path,
+    fill: impl FnOnce() -> Result<UnpackSummary, UnpackError>,
+) -> Result<UnpackSummary, UnpackError> {
     fs::create_dir(destination).map_err(|source| UnpackError::write(destination.to_owned(), source))?;
 
-    let result = unpack_into(package, destination, limits);
+    let result = fill();
     if result.is_err() {
         // An error here is ignored, because the first error matters. The directory has a temporary name anyway.
         drop(remove_if_present(destination));
@@ -131,7 +153,7 @@ pub fn unpack(package: impl Read, destination: &Path, limits: &Limits) -> Result
 fn unpack_into(package: impl Read, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
     let stream = stream::open(package, limits)?;
     let mut archive = Archive::new(stream, limits);
-    let mut layout = Layout::new(destination, limits)?;
+    let mut layout = Layout::new(destination, limits, None)?;
 
     while let Some(entry) = archive.next_entry()? {
         match &entry.kind {

@@ -12,25 +12,22 @@ mod apt;
 mod builder;
 mod diagnosis;
 mod dockerfile;
+mod files;
 mod images;
 mod output;
+mod packing;
 mod pull;
 mod release;
 mod tools;
 mod virtual_environments;
 mod workspace;
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
-use common::application::{Program, RuntimeSpec, ShellScript};
+use common::application::{Program, ShellScript};
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::fetched_language::FETCH_COMMAND;
 use common::id::JobId;
 use common::instance::{Failure, FailureCode};
 use common::job::waiting_for_builds;
-use host::remove_if_present;
-use package::{Contents, PackError, Packed, SkippedFile};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::Cache;
@@ -112,7 +109,7 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
-        self.copy_source(assigned, directory, cancelled).await?;
+        self.lay_out_job(assigned, directory, cancelled).await?;
         if assigned.is_clean {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
@@ -135,16 +132,7 @@ impl Shared {
             blocking(move || virtual_environments::make_relocatable(&code)).await?;
         }
 
-        let file = directory.root().join("package");
-        let packed = pack(directory.code(), file.clone()).await?;
-        if let Some(notice) = SkippedFile::notice(&packed.left_out) {
-            self.write_to_log(assigned.job, log_length, notice).await;
-        }
-        tokio::select! {
-            uploaded = self.upload(&packed.reference, file) => uploaded?,
-            () = cancelled.cancelled() => return Err(aborted()),
-        }
-        Ok(packed.reference)
+        Box::pin(self.store_result(assigned, directory, log_length, cancelled)).await
     }
 
     /// Adds a line to a job's log, which has `length` bytes. Not retried, because the line is not important enough.
@@ -160,43 +148,6 @@ impl Shared {
             let error = host::error_chain(&error);
             tracing::debug!(%job, error, "could not add a notice to the log of a build");
         }
-    }
-
-    async fn copy_source(
-        &self,
-        assigned: &AssignedBuild,
-        directory: &WorkDirectory,
-        cancelled: &CancellationToken,
-    ) -> Result<(), Failure> {
-        // A managed server has no source, only an image.
-        let lease = if assigned.source.is_empty() {
-            None
-        } else {
-            Some(self.packages.ensure(&assigned.source, cancelled).await?)
-        };
-
-        let target = directory.code();
-        let directory = directory.clone();
-        let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
-        let planner = Arc::clone(&self.planner);
-        let subject = assigned.subject.clone();
-        let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image).cloned();
-        let work_dir = directory.clone();
-        blocking(move || {
-            remove_if_present(work_dir.root())?;
-            planner.make_writable(&work_dir, owner)
-        })
-        .await?;
-
-        host::spawn_blocking(move || {
-            let Some(lease) = lease else {
-                return std::fs::create_dir_all(&target).map_err(|error| failure_of(FailureCode::Disk, &error));
-            };
-            lease.save_config(image.as_ref(), &directory)?;
-            lease.lay_out(image.as_ref(), &target, &subject, owner)
-        })
-        .await
-        .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
 
     /// Runs the commands of a build or a one-off command. Returns the length of the job's log.
@@ -303,25 +254,6 @@ impl Shared {
         let (log_length, outcome) = tokio::join!(forwarding, running);
         outcome.map(|()| log_length)
     }
-
-    /// Retries until the upload succeeds or is refused, because an unreachable pacemaker comes back.
-    async fn upload(&self, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
-        /// The pause between two attempts, in addition to the client's own retries.
-        const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
-        let mut retries = tokio::time::interval(RETRY_DELAY);
-        loop {
-            retries.tick().await;
-            match self.client.upload_package(package, &file, &|_| {}).await {
-                Ok(()) => return Ok(()),
-                Err(error) if error.is_unreachable() => {}
-                Err(error) => {
-                    let reason = host::error_chain(&error);
-                    let text = format!("could not upload the package: {reason}");
-                    return Err(failure(FailureCode::FetchFailed, text));
-                }
-            }
-        }
-    }
 }
 
 /// The scripts of a build, then a user's one-off command. The command's arguments are passed to the last script
@@ -368,19 +300,6 @@ fn with_run(
 
     scripts.push(ShellScript::single(EXECUTE));
     Ok((scripts, words))
-}
-
-/// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
-async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
-    let packing = host::spawn_blocking(move || {
-        let contents = Contents::from_build(&code)?;
-        contents.pack(&file, &|_| {})
-    });
-    let packed = packing.await.map_err(|error| failure_of(FailureCode::Disk, &error))?;
-    packed.map_err(|error| {
-        let code = if PackError::exceeds_limit(&error) { FailureCode::PackageRefused } else { FailureCode::Disk };
-        failure_of(code, &error)
-    })
 }
 
 /// Removes a build's directory in the background, because it may have thousands of files. If this fails, the next

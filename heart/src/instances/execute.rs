@@ -80,7 +80,7 @@ pub(crate) struct Executor(Arc<Shared>);
 pub(crate) struct Shared {
     pub(crate) directories: Directories,
     pub(crate) packages: Arc<Packages>,
-    pub(crate) trees: Trees,
+    pub(crate) trees: Arc<Trees>,
     pub(crate) planner: Arc<SandboxPlanner>,
     pub(crate) runs: Runs,
     pub(crate) client: Client,
@@ -130,7 +130,7 @@ impl Executor {
         let shared = Shared {
             directories: Directories::new(config.data_dir.clone()),
             packages,
-            trees: Trees::new(Directories::new(config.data_dir.clone())),
+            trees: Arc::new(Trees::new(Directories::new(config.data_dir.clone()))),
             planner,
             runs,
             client: config.client.clone(),

@@ -3,14 +3,14 @@
 //! ```text
 //! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve, log-drains.json
 //! <data>/packages/<digest>/{tree,about.json,application}   <data>/packages/partial/…
-//! <data>/trees/<version>-<digest>-<user>
+//! <data>/trees/<version>-<digest>-<user>, <data>/packed/<application>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/retained/<id>/{layer,keep.json,retained.json}, or `code` in place of `layer`
 //! <data>/damaged/<id or job>-<random number>
 //! <data>/data/<application>/{<service>,@replaced/<service>/…}
 //! <data>/releases/<job>, <data>/peers/<instance>
 //! <data>/house, house.json, trial, projects
-//! <data>/builds/<job>/{code,run,log,tmp}
+//! <data>/builds/<job>/{code,run,log,tmp}; release commands have `tree` and `layer` like an instance
 //! <data>/cache/<application>, <data>/layers/<application>/<digest>
 //! <data>/logs/<application>/<instance>
 //! ```
@@ -144,6 +144,12 @@ impl Directories {
     /// The application's directories in the [stores](Self::cache_stores).
     pub(crate) fn caches_of(&self, application: ApplicationId) -> [PathBuf; 2] {
         self.cache_stores().map(|store| store.join(application.to_string()))
+    }
+
+    /// The record of the parts that the application's last build has packed. Builds must not see it: naming the part of
+    /// another application there would add its files to their package.
+    pub(crate) fn known_parts(&self, application: ApplicationId) -> PathBuf {
+        self.root.join("packed").join(application.to_string())
     }
 
     /// The current peers of instances with their own network.

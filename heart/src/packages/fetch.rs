@@ -5,19 +5,22 @@
 //!  (resumes)                              (P3)       (P1, P2)
 //! ```
 //! However many instances need a package at the same time, one task fetches it and all share the result. A tree under
-//! its final name is complete. Nothing ever runs in it, because instances get copies. A killed heart leaves a partial
-//! download, which is resumed, or a partial tree, which is removed.
+//! its final name is complete. Nothing ever runs in it, because instances get copies, or links below their own layer. A
+//! killed heart leaves a partial download, which is resumed, or a partial tree, which is removed.
+//!
+//! The parts of a package take the same path (`parts`), and `release` makes trees of both.
 
 mod cache;
 mod download;
+mod parts;
+mod release;
 
 use std::collections::{BTreeSet, HashMap};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::SystemTime;
 
-use common::application::image::ImageSpec;
 use common::assignment::{PackageReference, Subject};
 use common::digest::Digest;
 use common::instance::{Failure, FailureCode};
@@ -30,25 +33,21 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::image::{StoredImage, UnpackTarget, unusable};
+use self::parts::Extraction;
 use super::layers;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::failure::{failure, failure_of};
-use crate::machine::directories::{Directories, WorkDirectory};
-use crate::machine::disk_space::{DiskSpace, shares_blocks};
-use crate::sandbox::owners;
+use crate::machine::directories::Directories;
+use crate::machine::disk_space::DiskSpace;
 
 pub(crate) use cache::PackageMetadata;
+pub(crate) use release::ReleaseFiles;
 
 /// Packages fetched and unpacked at once: enough to saturate the network and one core.
 const FETCHES_MAX: usize = 4;
 
-/// If the disk has room for fewer copies than this, copies are made one after the other, because several may be
-/// requested at once.
-const LOW_SPACE_COPIES: u64 = 4;
-
-/// Unpacked layers are usually at most this many times their compressed size.
-const LAYER_GROWTH: u64 = 3;
+/// The directory of a package with its files.
+const TREE: &str = "tree";
 
 type Outcome = Option<Result<(), Failure>>;
 
@@ -70,8 +69,29 @@ pub(crate) struct Packages {
     needed: Mutex<BTreeSet<Digest>>,
     /// Held while copying with little disk space left: two copies would both rely on the same free space.
     low_space_lock: Mutex<()>,
+    /// Held while adding to the record of the parts that a package uses.
+    uses_lock: Mutex<()>,
     /// True once the disk has failed to write something.
     unflushed: AtomicBool,
+}
+
+/// A package, and whom its files are for.
+#[derive(Clone, Debug)]
+pub(crate) struct Release {
+    pub(crate) package: PackageReference,
+    pub(crate) subject: Subject,
+    /// The application's user; none if the heart cannot change owners.
+    pub(crate) owner: Option<u32>,
+}
+
+/// An archive that the node needs.
+#[derive(Clone, Debug)]
+struct Fetch {
+    package: PackageReference,
+    /// How a part is stored; none for a whole package, which is unpacked.
+    extraction: Option<Extraction>,
+    /// The name of its directory.
+    name: Digest,
 }
 
 /// Prevents the removal of a package's tree until it is dropped.
@@ -85,75 +105,6 @@ impl Lease {
     /// The unpacked tree.
     pub(crate) fn tree(&self) -> PathBuf {
         self.packages.tree(&self.digest)
-    }
-
-    /// Puts the files that a process of this runtime sees at `target`: those of its image, or else a copy of the tree.
-    /// Leaves nothing behind if it fails. Blocks.
-    pub(crate) fn lay_out(
-        &self,
-        image: Option<&ImageSpec>,
-        target: &Path,
-        subject: &Subject,
-        owner: Option<u32>,
-    ) -> Result<(), Failure> {
-        self.packages.record_owner(&self.digest, subject.application_id);
-        let deployed = package::time_of_deployment(subject);
-        let Some(image) = image else {
-            return self.copy_to(target, deployed, owner);
-        };
-
-        let space = self.packages.disk_space(target.parent().expect("a copy has a name"))?;
-        let package = self.packages.directories.package(&self.digest);
-        let compressed_bytes = PackageMetadata::read(&package).map_or(0, |metadata| metadata.bytes);
-        let missing_bytes = (compressed_bytes * LAYER_GROWTH).saturating_sub(space.available());
-        layers::prune(&self.packages.directories.all_layers(), missing_bytes);
-
-        let owners = owner.map(|root| owners(subject.application_id, root));
-        let unpack = UnpackTarget { root: target, owners, free_bytes: space.available(), deployed };
-        StoredImage::open(&self.tree(), image).and_then(|stored| stored.unpack(&unpack)).map_err(|error| {
-            if let Err(error) = remove_if_present(target) {
-                tracing::warn!(%error, "could not remove an incomplete image");
-            }
-
-            let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
-            match cause {
-                Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.free_bytes => {
-                    space.shortage(&format!("needs more than {}", ByteSize(*limit)))
-                }
-                Some(UnpackError::StorageFull { .. }) => space.disk_full(),
-                _ => unusable(image, &error),
-            }
-        })
-    }
-
-    /// Copies the configuration of an image in the package to the directory of a process. Blocks.
-    pub(crate) fn save_config(&self, image: Option<&ImageSpec>, directory: &WorkDirectory) -> Result<(), Failure> {
-        let Some(image) = image else { return Ok(()) };
-        StoredImage::open(&self.tree(), image)
-            .and_then(|stored| stored.save_config(directory))
-            .map_err(|error| unusable(image, &error))
-    }
-
-    /// Copies the tree to `target`, whose parent must exist, if enough disk space is left. Leaves nothing behind if it
-    /// fails. Blocks.
-    fn copy_to(&self, target: &Path, deployed: SystemTime, owner: Option<u32>) -> Result<(), Failure> {
-        let package = self.packages.directories.package(&self.digest);
-        let directory = target.parent().expect("a copy has a name");
-        let space = self.packages.disk_space(directory)?;
-        let metadata = PackageMetadata::read(&package).map_err(|error| space.failure(&error))?;
-
-        let is_space_low = space.available() < metadata.bytes.saturating_mul(LOW_SPACE_COPIES);
-        let _guard = if is_space_low { Some(self.packages.low_space_lock.lock()) } else { None };
-        if space.available() < metadata.bytes && !shares_blocks(&package.join(cache::METADATA_FILE), directory) {
-            self.packages.free_space(&space, metadata.bytes)?;
-        }
-
-        package::copy_tree(&self.tree(), target, deployed, owner).map_err(|error| {
-            if let Err(error) = remove_if_present(target) {
-                tracing::warn!(%error, "could not remove an incomplete copy of a package");
-            }
-            space.failure(&error)
-        })
     }
 }
 
@@ -189,11 +140,12 @@ impl Packages {
             leases: Mutex::default(),
             needed: Mutex::default(),
             low_space_lock: Mutex::default(),
+            uses_lock: Mutex::default(),
             unflushed: AtomicBool::new(false),
         })
     }
 
-    /// Makes sure that a package is unpacked on this node, and keeps it there for the caller.
+    /// Makes sure that a package without parts is unpacked on this node, and keeps it there for the caller.
     ///
     /// # Errors
     /// [`FailureCode::Aborted`] if `cancelled` comes first; otherwise why the package is unavailable.
@@ -202,13 +154,19 @@ impl Packages {
         package: &PackageReference,
         cancelled: &CancellationToken,
     ) -> Result<Lease, Failure> {
-        let lease = self.lease(&package.digest);
+        let fetch = Fetch { package: package.clone(), extraction: None, name: package.digest.clone() };
+        let lease = self.ensure_fetched(fetch, cancelled).await?;
+        self.touch(&package.digest);
+        Ok(lease)
+    }
+
+    async fn ensure_fetched(self: &Arc<Self>, fetch: Fetch, cancelled: &CancellationToken) -> Result<Lease, Failure> {
+        let lease = self.lease(&fetch.name);
         if lease.tree().is_dir() {
-            self.touch(&package.digest);
             return Ok(lease);
         }
 
-        let mut outcome = self.join_fetch(package);
+        let mut outcome = self.join_fetch(fetch);
         let aborted = || failure(FailureCode::Aborted, "the download was canceled");
         tokio::select! {
             () = cancelled.cancelled() => Err(aborted()),
@@ -222,7 +180,7 @@ impl Packages {
 
     /// The directory in which a package is unpacked.
     pub(crate) fn tree(&self, digest: &Digest) -> PathBuf {
-        self.directories.package(digest).join("tree")
+        self.directories.package(digest).join(TREE)
     }
 
     /// Waits until all fetches have ended, which is soon after the heart shuts down.
@@ -239,9 +197,9 @@ impl Packages {
     }
 
     /// Joins a running fetch of the package, or starts one.
-    fn join_fetch(self: &Arc<Self>, package: &PackageReference) -> watch::Receiver<Outcome> {
+    fn join_fetch(self: &Arc<Self>, fetch: Fetch) -> watch::Receiver<Outcome> {
         let mut fetching = self.fetching.lock();
-        if let Some(in_flight) = fetching.get(&package.digest)
+        if let Some(in_flight) = fetching.get(&fetch.name)
             // Ignore a fetch that has just ended: it may have failed.
             && in_flight.borrow().is_none()
             && in_flight.has_changed().is_ok()
@@ -251,31 +209,31 @@ impl Packages {
 
         let (sender, receiver) = watch::channel(None);
         // `abandoned` ignores the receiver in this map, so a fetch without other receivers stops.
-        fetching.insert(package.digest.clone(), receiver.clone());
+        fetching.insert(fetch.name.clone(), receiver.clone());
 
         let packages = Arc::clone(self);
-        let package = package.clone();
         self.tasks.spawn(async move {
-            let result = packages.fetch(&package, &sender).await;
-            packages.fetching.lock().remove(&package.digest);
+            let result = packages.fetch(&fetch, &sender).await;
+            packages.fetching.lock().remove(&fetch.name);
             sender.send_replace(Some(result));
         });
         receiver
     }
 
-    async fn fetch(
-        self: &Arc<Self>,
-        package: &PackageReference,
-        outcome: &watch::Sender<Outcome>,
-    ) -> Result<(), Failure> {
+    async fn fetch(self: &Arc<Self>, fetch: &Fetch, outcome: &watch::Sender<Outcome>) -> Result<(), Failure> {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
-        self.free_space_for(package).await?;
+        // Another fetch may have ended just before this one began.
+        if self.tree(&fetch.name).is_dir() {
+            return Ok(());
+        }
+        self.free_space_for(fetch).await?;
 
+        let path = self.download_path(&fetch.name);
         let file = tokio::select! {
-            file = self.download(package) => match file {
+            file = self.download(&fetch.package, &path) => match file {
                 Err(failure) if failure.code == FailureCode::Disk => {
                     // The partial download may be what fills the disk. The disk failure is reported either way.
-                    tokio::fs::remove_file(self.download_path(package)).await.ok();
+                    tokio::fs::remove_file(&path).await.ok();
                     return Err(failure);
                 }
                 file => file?,
@@ -289,18 +247,18 @@ impl Packages {
         };
 
         self.crash.at(CrashPoint::AfterVerify);
-        self.unpack(package, file).await
+        self.unpack(fetch, file).await
     }
 
     /// Checks that there is room for at least the package and a tree of the same size, because both exist while it is
     /// unpacked.
-    async fn free_space_for(self: &Arc<Self>, package: &PackageReference) -> Result<(), Failure> {
+    async fn free_space_for(self: &Arc<Self>, fetch: &Fetch) -> Result<(), Failure> {
         let packages = Arc::clone(self);
-        let package = package.clone();
+        let fetch = fetch.clone();
         blocking(move || {
             let space = packages.disk_space(&packages.directories.partial_packages())?;
-            let downloaded = std::fs::metadata(packages.download_path(&package)).map_or(0, |file| file.len());
-            let needed = package.size.saturating_mul(2).saturating_sub(downloaded);
+            let downloaded = fs::metadata(packages.download_path(&fetch.name)).map_or(0, |file| file.len());
+            let needed = fetch.package.size.saturating_mul(2).saturating_sub(downloaded);
             packages.free_space(&space, needed)
         })
         .await
@@ -337,17 +295,17 @@ impl Packages {
     }
 
     /// Unpacks under a temporary name, then renames: a tree under its final name is complete.
-    async fn unpack(self: &Arc<Self>, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
+    async fn unpack(self: &Arc<Self>, fetch: &Fetch, file: PathBuf) -> Result<(), Failure> {
         let packages = Arc::clone(self);
-        let package = package.clone();
+        let fetch = fetch.clone();
         blocking(move || {
             let directory = packages.directories.partial_packages();
-            let partial = directory.join(format!("{}.tree", package.digest));
+            let partial = directory.join(format!("{}.tree", fetch.name));
             let space = packages.disk_space(&directory)?;
             let unpack = || {
                 let limits =
                     Limits { total_bytes: Limits::default().total_bytes.min(space.available()), ..Limits::default() };
-                packages.unpack_to(&partial, &package, &file, &limits).map_err(|error| (error, limits))
+                packages.unpack_to(&partial, &fetch, &file, &limits).map_err(|error| (error, limits))
             };
 
             let mut unpacked = unpack();
@@ -370,7 +328,7 @@ impl Packages {
                 UnusablePackage::Archive(UnpackError::LimitExceeded { limit, .. })
                     if error.is_out_of_space(&limits) =>
                 {
-                    let needed = limit.saturating_add(package.size);
+                    let needed = limit.saturating_add(fetch.package.size);
                     space.shortage(&format!("needs more than {}", ByteSize(needed)))
                 }
                 UnusablePackage::Archive(UnpackError::StorageFull { .. }) => space.disk_full(),
@@ -381,24 +339,21 @@ impl Packages {
         .await
     }
 
-    fn unpack_to(
-        &self,
-        partial: &Path,
-        package: &PackageReference,
-        file: &Path,
-        limits: &Limits,
-    ) -> Result<(), UnusablePackage> {
+    fn unpack_to(&self, partial: &Path, fetch: &Fetch, file: &Path, limits: &Limits) -> Result<(), UnusablePackage> {
         remove_if_present(partial)?;
-        std::fs::create_dir_all(partial)?;
+        fs::create_dir_all(partial)?;
 
-        let archive = std::fs::File::open(file)?;
-        let summary = package::unpack(archive, &partial.join("tree"), limits)?;
+        let archive = File::open(file)?;
+        let summary = match &fetch.extraction {
+            Some(extraction) => extraction.extract(&archive, partial, limits)?,
+            None => package::unpack(archive, &partial.join(TREE), limits)?,
+        };
         self.crash.at(CrashPoint::AfterUnpack);
 
         PackageMetadata::new(&summary, self.boot_id.clone()).write(partial)?;
-        std::fs::rename(partial, self.directories.package(&package.digest))?;
+        fs::rename(partial, self.directories.package(&fetch.name))?;
         self.crash.at(CrashPoint::AfterRename);
-        std::fs::remove_file(file)?;
+        fs::remove_file(file)?;
         Ok(())
     }
 }

@@ -4,7 +4,8 @@
 //! package: .pm-images/<key>/{manifest.json, <digest>…} ──unpack──► the tree of a version ──► the root of a sandbox
 //! ```
 //! A package has the layers as the registry or the builder wrote them, which keeps owners and hard links without
-//! another format. Nothing in the layers is trusted. `launch` turns the configuration into a sandbox, and `volumes`
+//! another format. In a package with parts, all images have their layers in `.pm-images/blobs`, so that a layer is the
+//! same part whatever its image is called. Nothing in the layers is trusted. `launch` turns the configuration into a sandbox, and `volumes`
 //! fills new volumes.
 
 pub(crate) mod accounts;
@@ -20,9 +21,9 @@ use std::time::SystemTime;
 use common::application::image::{Capability, ImageConfig, ImageSpec};
 use common::instance::{Failure, FailureCode};
 use common::peers::AssignedNetwork;
-use host::set_owner;
+use host::{remove_if_present, set_owner};
 use node::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
-use package::{ImageTree, Limits, Owners};
+use package::{ImageTree, Limits, Owners, UnpackError};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::geteuid;
@@ -37,8 +38,10 @@ use crate::machine::tools::find_tool;
 use crate::records;
 use crate::sandbox::{descriptor_path, open_below};
 
-/// The directory of a package with its images.
-pub(crate) const IMAGES_DIRECTORY: &str = ".pm-images";
+pub(crate) use package::IMAGES_DIRECTORY;
+
+/// The directory in [`IMAGES_DIRECTORY`] with the layers and configurations of all images.
+const SHARED_BLOBS: &str = "blobs";
 
 /// The file that lists the parts of an image.
 pub(crate) const MANIFEST: &str = "manifest.json";
@@ -102,17 +105,27 @@ pub(crate) struct UnpackTarget<'a> {
     /// The directory to create.
     pub(crate) root: &'a Path,
     pub(crate) owners: Option<Owners>,
-    /// The free space there.
-    pub(crate) free_bytes: u64,
+    /// The limits for all layers together.
+    pub(crate) limits: Limits,
     /// The time for files of the source.
     pub(crate) deployed: SystemTime,
+}
+
+/// Applies a layer to a tree, given the name of its file, and that file.
+pub(crate) type ApplyLayer<'a> = &'a dyn Fn(&mut ImageTree, &str, File) -> Result<(), UnpackError>;
+
+impl Blob {
+    fn name(&self) -> io::Result<&str> {
+        Ok(blob_name(&self.digest).ok_or(io::ErrorKind::InvalidData)?)
+    }
 }
 
 impl<'a> StoredImage<'a> {
     /// Opens an image in an unpacked package.
     pub(crate) fn open(package: &Path, spec: &'a ImageSpec) -> io::Result<Self> {
         let package = File::open(package)?;
-        let manifest: Manifest = serde_json::from_slice(&read_small(open_part(&package, spec, MANIFEST)?)?)?;
+        let manifest: Manifest =
+            serde_json::from_slice(&read_small(open_part(&package, &spec.source.key(), MANIFEST)?)?)?;
         if manifest.layers.len() > LAYERS_MAX {
             return Err(io::Error::other(format!("it has more than {LAYERS_MAX} layers")));
         }
@@ -120,7 +133,12 @@ impl<'a> StoredImage<'a> {
     }
 
     fn open_blob(&self, blob: &Blob) -> io::Result<File> {
-        open_part(&self.package, self.spec, blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?)
+        match open_part(&self.package, &self.spec.source.key(), blob.name()?) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                open_part(&self.package, SHARED_BLOBS, blob.name()?)
+            }
+            opened => opened,
+        }
     }
 
     /// The image's configuration.
@@ -134,15 +152,14 @@ impl<'a> StoredImage<'a> {
     }
 
     /// Applies its layers, and adds the files of the source. The caller must remove the directory after an error.
-    pub(crate) fn unpack(&self, target: &UnpackTarget<'_>) -> io::Result<()> {
+    pub(crate) fn unpack(&self, target: &UnpackTarget<'_>, apply_layer: ApplyLayer<'_>) -> io::Result<()> {
         fs::create_dir(target.root)?;
         fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
         set_owner(target.root, target.owners.map(|owners| owners.root))?;
 
-        let limits = Limits { total_bytes: Limits::image().total_bytes.min(target.free_bytes), ..Limits::image() };
-        let mut tree = ImageTree::open(target.root, target.owners, limits)?;
+        let mut tree = ImageTree::open(target.root, target.owners, target.limits)?;
         for layer in &self.manifest.layers {
-            tree.apply(self.open_blob(layer)?).map_err(io::Error::other)?;
+            apply_layer(&mut tree, layer.name()?, self.open_blob(layer)?).map_err(io::Error::other)?;
         }
 
         let account = accounts::find(&tree, self.spec, &self.config()?)?;
@@ -203,8 +220,30 @@ pub(crate) fn unusable(spec: &ImageSpec, error: &io::Error) -> Failure {
     failure(FailureCode::PackageRefused, text)
 }
 
-fn open_part(package: &File, spec: &ImageSpec, name: &str) -> io::Result<File> {
-    let path = Path::new(IMAGES_DIRECTORY).join(spec.source.key()).join(name);
+/// Moves the layers and configurations of a build's images into one directory. Nodes of protocol 6 do not look there.
+pub(crate) fn share_blobs(package: &Path) -> io::Result<()> {
+    let images: Vec<_> = fs::read_dir(package.join(IMAGES_DIRECTORY))?.collect::<io::Result<_>>()?;
+    let shared = package.join(IMAGES_DIRECTORY).join(SHARED_BLOBS);
+    fs::create_dir(&shared)?;
+
+    for image in images {
+        // A builder may have left a link in place of its directory.
+        if !image.file_type()?.is_dir() {
+            continue;
+        }
+        for blob in fs::read_dir(image.path())?.collect::<io::Result<Vec<_>>>()? {
+            if blob.file_name() != MANIFEST && blob.file_type()?.is_file() {
+                fs::rename(blob.path(), shared.join(blob.file_name()))?;
+                // Renaming does nothing if both names are links to the same file.
+                remove_if_present(&blob.path())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn open_part(package: &File, directory: &str, name: &str) -> io::Result<File> {
+    let path = Path::new(IMAGES_DIRECTORY).join(directory).join(name);
     Ok(open_below(package, &path, OFlags::NONBLOCK)?)
 }
 

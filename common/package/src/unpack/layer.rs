@@ -18,6 +18,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
 use super::archive::{Archive, Entry, EntryKind, EntryOwner};
+use super::extracted::Extracted;
 use super::{Limits, UnpackError, stream};
 
 /// The prefix of a whiteout: the entry `.wh.NAME` removes `NAME`.
@@ -65,8 +66,20 @@ pub struct ImageTree {
 /// An entry of an open directory.
 #[derive(Debug)]
 struct Location {
-    _parent: File,
+    parent: File,
     path: PathBuf,
+}
+
+impl Location {
+    /// Replaces the entry with a link to the current file of a layer. Returns false if the file must be copied.
+    fn link(&self, extracted: &Extracted, name: &OsStr) -> io::Result<bool> {
+        let link = || extracted.link_file(&self.parent, name.as_bytes());
+        match link() {
+            Err(Errno::EXIST) => remove_if_present(&self.path).map(|()| link().is_ok()),
+            // The tree may be on another disk. Any other error occurs again when the file is copied.
+            linked => Ok(linked.is_ok()),
+        }
+    }
 }
 
 impl ImageTree {
@@ -109,29 +122,63 @@ impl ImageTree {
         // Whiteouts only concern earlier layers.
         let mut created = BTreeSet::new();
         while let Some(entry) = archive.next_entry()? {
-            let path = self.checked_path(&entry.path)?;
-            let size = if let EntryKind::File { size } = entry.kind { size } else { 0 };
-            self.count(size)?;
-
+            let path = self.admit(&entry)?;
             let write_error = |source| UnpackError::write(Path::new("/").join(&path), source);
-            let file = self.add(&entry, &path, &mut created).map_err(write_error)?;
-            match file {
-                Some(file) => {
-                    archive.copy_content(size, &file, &path)?;
-                    file.set_modified(entry.metadata.modified()).map_err(write_error)?;
-                }
-                None if size > 0 => {
-                    return Err(UnpackError::refused(&entry.path, "is a whiteout with content"));
-                }
-                None => {}
+
+            let file = self.add(&entry, &path, &mut created, None).map_err(write_error)?;
+            if let Some(file) = file {
+                archive.copy_content(size_of_content(&entry), &file, &path)?;
+                file.set_modified(entry.metadata.modified()).map_err(write_error)?;
             }
         }
 
         Ok(())
     }
 
-    /// Creates or removes what an entry names. Returns a file that the caller must fill.
-    fn add(&mut self, entry: &Entry, path: &Path, created: &mut BTreeSet<PathBuf>) -> io::Result<Option<File>> {
+    /// Applies a layer that was [extracted](super::extract) for the same owners, and links its files. Nothing may ever
+    /// write to them, or change their modes. Later layers only replace them.
+    ///
+    /// # Errors
+    /// Says what was refused or failed. The caller must remove the directory.
+    pub fn apply_extracted(&mut self, layer: &Path) -> Result<(), UnpackError> {
+        let mut extracted = Extracted::open(layer)?;
+
+        let mut created = BTreeSet::new();
+        while let Some(entry) = extracted.next_entry()? {
+            let path = self.admit(&entry)?;
+            let write_error = |source| UnpackError::write(Path::new("/").join(&path), source);
+
+            let file = self.add(&entry, &path, &mut created, Some(&extracted)).map_err(write_error)?;
+            if let Some(file) = file {
+                extracted.copy_file(&file, entry.metadata.modified()).map_err(write_error)?;
+            }
+        }
+
+        Ok(())
+    }
+
+    /// Checks and counts an entry, and returns its path.
+    fn admit(&mut self, entry: &Entry) -> Result<PathBuf, UnpackError> {
+        let path = self.checked_path(&entry.path)?;
+        let size = size_of_content(entry);
+        self.count(size)?;
+
+        let creates_nothing = path.file_name().is_none_or(|name| name.as_bytes().starts_with(WHITEOUT_PREFIX));
+        if creates_nothing && size > 0 {
+            return Err(UnpackError::refused(&entry.path, "is a whiteout with content"));
+        }
+        Ok(path)
+    }
+
+    /// Creates or removes what an entry names. Returns a file that the caller must fill, unless it could be linked to
+    /// the `extracted` one.
+    fn add(
+        &mut self,
+        entry: &Entry,
+        path: &Path,
+        created: &mut BTreeSet<PathBuf>,
+        extracted: Option<&Extracted>,
+    ) -> io::Result<Option<File>> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Ok(None);
         };
@@ -147,6 +194,12 @@ impl ImageTree {
 
         created.insert(path.to_owned());
         let location = self.locate(path)?;
+        if let (EntryKind::File { .. }, Some(extracted)) = (&entry.kind, extracted)
+            && location.link(extracted, name)?
+        {
+            return Ok(None);
+        }
+
         let target = &location.path;
         let is_directory = matches!(entry.kind, EntryKind::Directory);
         let keeps_existing = is_directory && target.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
@@ -208,7 +261,7 @@ impl ImageTree {
     fn locate(&mut self, path: &Path) -> io::Result<Location> {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
         let parent = self.open_directory(parent)?;
-        Ok(Location { path: name_of(&parent).join(name), _parent: parent })
+        Ok(Location { path: name_of(&parent).join(name), parent })
     }
 
     fn open_directory(&mut self, path: &Path) -> io::Result<File> {
@@ -257,6 +310,10 @@ impl ImageTree {
         }
         Ok(())
     }
+}
+
+const fn size_of_content(entry: &Entry) -> u64 {
+    if let EntryKind::File { size } = entry.kind { size } else { 0 }
 }
 
 /// A path that resolves to an open file.

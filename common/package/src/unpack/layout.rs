@@ -14,17 +14,19 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, ResolveFlags, fchmod, fstat, linkat, mkdirat, openat, openat2, symlinkat,
+    AtFlags, CWD, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, fchmod, fstat, linkat, mkdirat, openat, openat2,
+    symlinkat,
 };
 use rustix::path::Arg;
 
+use super::extracted::Extracted;
 use super::{EntryMetadata, Limits, UnpackError, UnpackSummary};
 
 /// All file systems of Linux refuse longer names.
 const NAME_MAX_BYTES: usize = 255;
 
 /// The block size of most file systems.
-const BLOCK_BYTES: u64 = 4096;
+pub(super) const BLOCK_BYTES: u64 = 4096;
 
 /// The mode of a directory while it is being filled. Its own mode is set afterwards.
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
@@ -56,6 +58,8 @@ pub(super) struct Layout {
     /// True if the umask does not change the mode of new directories.
     is_mode_kept: bool,
     limits: Limits,
+    /// The user and group of everything that is created; none for those of this process.
+    owner: Option<u32>,
     nodes: BTreeMap<(DirectoryNumber, Rc<[u8]>), Node>,
     /// The first has number 1, and parents come before their content.
     directories: Vec<Directory>,
@@ -71,10 +75,11 @@ struct CheckedPath<'a> {
 }
 
 impl Layout {
-    pub(super) fn new(destination: &Path, limits: &Limits) -> Result<Self, UnpackError> {
+    pub(super) fn new(destination: &Path, limits: &Limits, owner: Option<u32>) -> Result<Self, UnpackError> {
         let root = open_directory(CWD, destination).and_then(|root| {
             let created_mode = fstat(&root)?.st_mode;
             fchmod(&root, DIRECTORY_MODE)?;
+            set_owner(&root, b".", owner)?;
             Ok((root, created_mode & DIRECTORY_MODE.bits() == DIRECTORY_MODE.bits()))
         });
         let (root, is_mode_kept) = root.map_err(|errno| UnpackError::write(destination.to_owned(), errno.into()))?;
@@ -84,6 +89,7 @@ impl Layout {
             root,
             is_mode_kept,
             limits: *limits,
+            owner,
             nodes: BTreeMap::new(),
             directories: Vec::new(),
             summary: UnpackSummary::default(),
@@ -166,6 +172,7 @@ impl Layout {
         let total_bytes = self.count_bytes(size)?;
 
         let mode = Mode::from_raw_mode(metadata.mode);
+        let owner = self.owner;
         let parent = self.open_parent(path, resolved.parent, &components)?;
         let file = openat(
             parent,
@@ -174,13 +181,34 @@ impl Layout {
             mode,
         )
         .and_then(|file| fchmod(&file, mode).map(|()| file))
+        .and_then(|file| set_owner(parent, resolved.name, owner).map(|()| file))
         .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
-        self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
+        self.record_file(&resolved, size, total_bytes);
+        Ok(file.into())
+    }
+
+    /// Creates a hard link to the current file of an extracted archive. Returns false if the file must be copied.
+    pub(super) fn link_file(&mut self, path: &[u8], size: u64, original: &Extracted) -> Result<bool, UnpackError> {
+        let components = self.split_path(path)?;
+        let resolved = self.resolve_new(path, &components)?;
+        self.count_entry()?;
+        let total_bytes = self.count_bytes(size)?;
+
+        let parent = self.open_parent(path, resolved.parent, &components)?;
+        // The tree may be on another disk. Any other error occurs again when the file is copied.
+        let is_linked = original.link_file(parent, resolved.name).is_ok();
+        if is_linked {
+            self.record_file(&resolved, size, total_bytes);
+        }
+        Ok(is_linked)
+    }
+
+    fn record_file(&mut self, path: &CheckedPath<'_>, size: u64, total_bytes: u64) {
+        self.nodes.insert((path.parent, path.name.into()), Node::File { size });
         self.summary.files += 1;
         self.summary.bytes = total_bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
-        Ok(file.into())
     }
 
     pub(super) fn add_symbolic_link(&mut self, path: &[u8], target: &[u8]) -> Result<(), UnpackError> {
@@ -191,8 +219,10 @@ impl Layout {
         }
 
         self.count_entry()?;
+        let owner = self.owner;
         let parent = self.open_parent(path, resolved.parent, &components)?;
         symlinkat(target, parent, resolved.name)
+            .and_then(|()| set_owner(parent, resolved.name, owner))
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
         self.nodes.insert((resolved.parent, resolved.name.into()), Node::SymbolicLink);
@@ -233,10 +263,7 @@ impl Layout {
         linkat(from, *target_name, to, resolved.name, AtFlags::empty())
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
-        self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
-        self.summary.files += 1;
-        self.summary.bytes = total_bytes;
-        self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
+        self.record_file(&resolved, size, total_bytes);
         Ok(())
     }
 
@@ -306,11 +333,13 @@ impl Layout {
 
         let components = self.split_path(path)?;
         let is_mode_kept = self.is_mode_kept;
+        let owner = self.owner;
         let parent = self.open_parent(path, resolved.parent, &components)?;
         mkdirat(parent, resolved.name, DIRECTORY_MODE)
             .and_then(|()| {
                 if is_mode_kept { Ok(()) } else { fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE) }
             })
+            .and_then(|()| set_owner(parent, resolved.name, owner))
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
 
         let name: Rc<[u8]> = resolved.name.into();
@@ -351,8 +380,7 @@ impl Layout {
 
     /// Checks that another entry may be created. This limit also bounds the memory that the tree uses.
     fn count_entry(&mut self) -> Result<(), UnpackError> {
-        let entries = self.summary.files + self.summary.directories + self.summary.links;
-        if entries >= self.limits.entries {
+        if self.summary.entries() >= self.limits.entries {
             return Err(UnpackError::LimitExceeded { what: "files and directories", limit: self.limits.entries });
         }
         Ok(())
@@ -373,4 +401,9 @@ impl Layout {
 
 fn open_directory(parent: impl AsFd, name: impl Arg) -> rustix::io::Result<OwnedFd> {
     openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+}
+
+fn set_owner(parent: impl AsFd, name: &[u8], owner: Option<u32>) -> rustix::io::Result<()> {
+    let Some(owner) = owner else { return Ok(()) };
+    chownat(parent, name, Some(Uid::from_raw(owner)), Some(Gid::from_raw(owner)), AtFlags::SYMLINK_NOFOLLOW)
 }

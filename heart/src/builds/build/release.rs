@@ -41,7 +41,7 @@ impl Shared {
         let directory = self.directories.build(assigned.job);
         let outcome = async {
             let _toolchains = self.hold_toolchains(assigned.runtime.as_ref(), cancelled).await?;
-            self.copy_source(assigned, &directory, cancelled).await?;
+            self.lay_out_job(assigned, &directory, cancelled).await?;
 
             let path = record.clone();
             let work_directory = directory.clone();
@@ -70,6 +70,11 @@ impl Shared {
             self.retain_databases(assigned, failure.fields.new_databases.clone()).await;
         }
         remove(&self.directories, assigned.job).await;
+        if outcome.is_ok() && ProcessKind::of_build(assigned) == ProcessKind::ReleaseCommand {
+            self.trees.hand_over(assigned.job);
+        } else {
+            self.trees.end_reservation(assigned.job);
+        }
 
         let state = match &outcome {
             Ok(package) => BuildState::Succeeded { package: package.clone() },

@@ -11,7 +11,8 @@ use common::toolchain::{Tool, ToolSpec, Toolchain, range};
 use node::tls::wall_clock;
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, aborted, pack};
+use super::packing::list;
+use super::{Scripts, aborted};
 use crate::failure::failure;
 use crate::instances::execute::{FetchedToolchain, Shared};
 use crate::instances::local::Event;
@@ -213,8 +214,8 @@ impl ToolChoice<'_> {
         })?;
 
         let file = self.script.prefix().with_extension("package");
-        let package = pack(self.script.prefix(), file.clone()).await?.reference;
-        self.cancelled.run_until_cancelled(heart.upload(&package, file)).await.ok_or_else(aborted)??;
+        let contents = list(self.script.prefix()).await?;
+        let package = heart.store_whole(contents, file, self.cancelled).await?.reference;
         Ok(Toolchain { name: tool.name.to_owned(), version, architecture: ARCH.to_owned(), package })
     }
 

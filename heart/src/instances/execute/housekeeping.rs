@@ -57,7 +57,7 @@ impl Executor {
             let task = host::spawn_blocking(move || {
                 shared.remove_deleted_applications(&deleted);
                 shared.remove_deleted_services(&deleted_services);
-                if let Err(error) = shared.trees.sweep() {
+                if let Err(error) = shared.trees.sweep(&deleted) {
                     tracing::warn!(%error, "could not remove the files of releases without instances");
                 }
                 shared.planner.sweep();
@@ -90,7 +90,8 @@ impl Executor {
         retained::prune(directories, deleted, 0);
 
         for &application in deleted {
-            for path in directories.caches_of(application).into_iter().chain([directories.data(application)]) {
+            let own_paths = [directories.known_parts(application), directories.data(application)];
+            for path in directories.caches_of(application).into_iter().chain(own_paths) {
                 if let Err(error) = remove_if_present(&path) {
                     tracing::warn!(%application, %error, "could not remove the files of a deleted application");
                 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
 use host::remove_if_present;
+use package::Sharing;
 use tokio_util::sync::CancellationToken;
 
 use super::Executor;
@@ -15,7 +16,8 @@ use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::retained::set_aside_if_marked;
 use crate::instances::local::Event;
 use crate::machine::directories::WorkDirectory;
-use crate::packages::fetch::Lease;
+use crate::packages::fetch::{Release, ReleaseFiles};
+use crate::packages::trees::TreeName;
 
 impl Executor {
     /// Fetches the package if it is not on this node, and lays out the instance.
@@ -52,19 +54,19 @@ impl Executor {
             return self.make_empty_directory(assigned).await;
         }
 
-        let lease = self.packages.ensure(&assigned.package, cancelled).await?;
+        let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
+        let release = Release { package: assigned.package.clone(), subject: assigned.subject.clone(), owner };
+        let files = self.packages.ensure_release(release, cancelled).await?;
         let _permit = self.copies.acquire().await.expect("the semaphore is never closed");
         if cancelled.is_cancelled() {
             return Err(failure(FailureCode::Aborted, "the instance was not laid out: canceled"));
         }
 
-        let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         let task = LayoutTask {
             executor: self.clone(),
             assigned: assigned.clone(),
             directory: self.directories.instance(assigned.id),
-            lease,
-            owner,
+            files,
         };
         host::spawn_blocking(move || task.run()).await.map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
@@ -75,8 +77,7 @@ struct LayoutTask {
     executor: Executor,
     assigned: AssignedInstance,
     directory: WorkDirectory,
-    lease: Lease,
-    owner: Option<u32>,
+    files: ReleaseFiles,
 }
 
 impl LayoutTask {
@@ -94,16 +95,17 @@ impl LayoutTask {
             remove_if_present(&stale).map_err(disk)?;
         }
 
-        self.lease.save_config(self.assigned.runtime.image(), &self.directory)?;
+        self.files.save_config(self.assigned.runtime.image(), &self.directory)?;
         let is_shared = self.executor.planner.has_layers() && self.assigned.home.is_some();
         if is_shared { self.link_shared_tree() } else { self.copy() }
     }
 
     /// Links the shared tree of the instance's version, and creates a layer for its changes.
     fn link_shared_tree(&self) -> Result<(), Failure> {
-        let make_tree = |tree: &Path| self.copy_to(tree);
-        self.executor.trees.link(&self.assigned, &self.directory, self.owner, make_tree, disk)?;
-        self.executor.planner.make_layer(&self.directory, self.owner).map_err(disk)?;
+        let release = self.files.release();
+        let tree = TreeName::of(release, self.assigned.runtime.image());
+        self.executor.trees.link(&tree, &self.directory, |path| self.make_tree(path, Sharing::Link), disk)?;
+        self.executor.planner.make_layer(&self.directory, release.owner).map_err(disk)?;
         self.executor.crash.at(CrashPoint::AfterLayOut);
         Ok(())
     }
@@ -111,7 +113,7 @@ impl LayoutTask {
     /// Copies the package for this instance alone.
     fn copy(&self) -> Result<(), Failure> {
         let partial = self.directory.partial_code();
-        self.copy_to(&partial)?;
+        self.make_tree(&partial, Sharing::Copy)?;
         let bytes = host::directory_size(&partial).to_string();
         std::fs::write(self.directory.package_size(), bytes).map_err(disk)?;
         std::fs::rename(partial, self.directory.code()).map_err(disk)?;
@@ -119,8 +121,8 @@ impl LayoutTask {
         Ok(())
     }
 
-    fn copy_to(&self, target: &Path) -> Result<(), Failure> {
-        self.lease.lay_out(self.assigned.runtime.image(), target, &self.assigned.subject, self.owner)?;
+    fn make_tree(&self, target: &Path, sharing: Sharing) -> Result<(), Failure> {
+        self.files.lay_out(self.assigned.runtime.image(), target, sharing)?;
         self.executor.crash.at(CrashPoint::AfterCopy);
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Which unused packages stay on the node, and which are removed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::Path;
@@ -28,13 +29,22 @@ const UNUSED_MAX_BYTES: u64 = 2 << 30;
 pub(super) const METADATA_FILE: &str = "about.json";
 
 /// The file next to a tree that names its application. Assignments name only the packages that are in use.
-const OWNER_FILE: &str = "application";
+pub(super) const OWNER_FILE: &str = "application";
+
+/// The empty file that marks the directory of a part or a layer. These stay as long as a package that uses them.
+pub(super) const PART_FILE: &str = "part";
+
+/// The file with the names of the parts and layers that were extracted for a package, one on each line.
+pub(super) const USES_FILE: &str = "uses";
 
 /// The size and state of an unpacked package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PackageMetadata {
     /// The disk space that its files use.
     pub(crate) bytes: u64,
+    /// The number of its files, directories and links.
+    #[serde(default)]
+    pub(crate) entries: u64,
     /// The boot in which it was unpacked.
     pub(crate) boot_id: String,
     /// True if the package is certainly on disk, so that it can be used after a reboot.
@@ -43,7 +53,7 @@ pub(crate) struct PackageMetadata {
 
 impl PackageMetadata {
     pub(crate) fn new(summary: &UnpackSummary, boot_id: String) -> Self {
-        Self { bytes: summary.bytes_on_disk, boot_id, is_synced: false }
+        Self { bytes: summary.bytes_on_disk, entries: summary.entries(), boot_id, is_synced: false }
     }
 
     /// Writes the record into a package's directory.
@@ -59,11 +69,11 @@ impl PackageMetadata {
     }
 }
 
-/// A package that nothing needs.
-struct UnusedPackage {
-    digest: Digest,
-    bytes: u64,
-    last_used: SystemTime,
+/// The packages and parts that nothing needs.
+struct Unused {
+    /// The most recently used first.
+    packages: Vec<Digest>,
+    parts: BTreeSet<Digest>,
 }
 
 impl Packages {
@@ -86,22 +96,32 @@ impl Packages {
     /// Blocks.
     pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, deleted: &[ApplicationId]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
-        let mut unused = self.list_unused(needed)?;
-        unused.sort_by_key(|package| std::cmp::Reverse(package.last_used));
+        let Unused { packages, mut parts } = self.list_unused(needed)?;
 
         layers::prune(&self.directories.all_layers(), 0);
         let is_space_low = disk_fill(&self.directories.packages()).excess() > 0;
+        let is_deleted =
+            |digest: &Digest| !deleted.is_empty() && self.owner(digest).is_some_and(|id| deleted.contains(&id));
 
         let mut bytes = 0;
-        for (index, package) in unused.iter().enumerate() {
-            bytes += package.bytes;
+        for (index, package) in packages.iter().enumerate() {
+            // Parts that a needed or a newer package uses too take no further space.
+            let own_parts: Vec<Digest> = self.uses(package).intersection(&parts).cloned().collect();
+            bytes += own_parts.iter().chain([package]).map(|digest| self.size(digest)).sum::<u64>();
+
             let is_surplus = index >= UNUSED_MAX || bytes > UNUSED_MAX_BYTES;
-            let owner = self.owner(&package.digest);
-            if is_surplus || is_space_low || owner.is_some_and(|id| deleted.contains(&id)) {
-                self.remove(&package.digest)?;
+            if is_surplus || is_space_low || is_deleted(package) {
+                self.remove(package)?;
+            } else {
+                parts.retain(|part| own_parts.binary_search(part).is_err());
             }
         }
-        Ok(())
+
+        // Another application may have the same list, but it has its own parts.
+        if !deleted.is_empty() {
+            parts.extend(self.list_complete()?.into_iter().filter(|digest| self.is_part(digest) && is_deleted(digest)));
+        }
+        parts.iter().try_for_each(|part| self.remove(part))
     }
 
     /// Removes all packages that the last assignment does not need, to make room for another.
@@ -109,10 +129,26 @@ impl Packages {
     /// Blocks.
     pub(super) fn evict_all(&self) -> io::Result<()> {
         let needed = self.needed.lock().clone();
-        for package in self.list_unused(&needed)? {
-            self.remove(&package.digest)?;
+        let Unused { packages, parts } = self.list_unused(&needed)?;
+        packages.iter().chain(&parts).try_for_each(|digest| self.remove(digest))
+    }
+
+    /// The names of the parts and layers of a package. A lost name only means that its part is fetched again. Blocks.
+    pub(super) fn uses(&self, package: &Digest) -> BTreeSet<Digest> {
+        if !package.is_list() {
+            return BTreeSet::new();
         }
-        Ok(())
+
+        let text = fs::read_to_string(self.directories.package(package).join(USES_FILE)).unwrap_or_default();
+        text.lines().filter_map(|line| line.parse().ok()).collect()
+    }
+
+    fn size(&self, digest: &Digest) -> u64 {
+        PackageMetadata::read(&self.directories.package(digest)).map_or(0, |metadata| metadata.bytes)
+    }
+
+    fn is_part(&self, digest: &Digest) -> bool {
+        self.directories.package(digest).join(PART_FILE).exists()
     }
 
     /// Flushes the disk, and records that the packages unpacked before this call are on it. Blocks.
@@ -215,19 +251,23 @@ impl Packages {
         remove_if_present(&trash)
     }
 
-    fn list_unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Vec<UnusedPackage>> {
-        let mut unused = Vec::new();
-        for digest in self.list_complete()? {
-            if needed.contains(&digest) {
-                continue;
+    /// Lists what neither an assignment nor a caller needs, and removes such downloads.
+    fn list_unused(&self, needed: &BTreeSet<Digest>) -> io::Result<Unused> {
+        let mut needed = needed.clone();
+        needed.extend(self.leases.lock().keys().filter(|digest| digest.is_list()).cloned());
+        let needed_parts: Vec<Digest> = needed.iter().flat_map(|package| self.uses(package)).collect();
+        needed.extend(needed_parts);
+
+        let mut packages = Vec::new();
+        let mut parts = BTreeSet::new();
+        for digest in self.list_complete()?.into_iter().filter(|digest| !needed.contains(digest)) {
+            if self.is_part(&digest) {
+                parts.insert(digest);
+            } else {
+                packages.push((Reverse(fs::metadata(self.directories.package(&digest))?.modified()?), digest));
             }
-            let directory = self.directories.package(&digest);
-            unused.push(UnusedPackage {
-                bytes: PackageMetadata::read(&directory).map_or(0, |metadata| metadata.bytes),
-                last_used: fs::metadata(&directory)?.modified()?,
-                digest,
-            });
         }
+        packages.sort();
 
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
@@ -238,7 +278,7 @@ impl Packages {
             }
         }
 
-        Ok(unused)
+        Ok(Unused { packages: packages.into_iter().map(|(_, digest)| digest).collect(), parts })
     }
 
     /// The digests of all complete trees.

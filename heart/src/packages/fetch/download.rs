@@ -7,9 +7,11 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::api::{NoQuery, packages};
 use common::assignment::PackageReference;
-use common::digest::Hasher;
+use common::digest::{Digest, Hasher};
 use common::instance::{Failure, FailureCode};
+use common::parts::PartList;
 use futures_util::StreamExt as _;
 use host::{Backoff, is_full, remove_if_present};
 use tokio::fs::{File, OpenOptions};
@@ -88,22 +90,40 @@ impl Packages {
     ///
     /// If the file came from several responses and is damaged, it is downloaded once more: one of the pacemakers may
     /// have sent the beginning of a damaged copy before it noticed.
-    pub(super) async fn download(&self, package: &PackageReference) -> Result<PathBuf, Failure> {
-        let path = self.download_path(package);
-        let FinishedDownload { partial, was_resumed } = self.download_to(&path, package).await?;
+    pub(super) async fn download(&self, package: &PackageReference, path: &Path) -> Result<PathBuf, Failure> {
+        let FinishedDownload { partial, was_resumed } = self.download_to(path, package).await?;
         match partial.verify(package).await {
             Err(failure) if was_resumed && failure.code == FailureCode::PackageDamaged => {
-                let FinishedDownload { partial, .. } = self.download_to(&path, package).await?;
+                let FinishedDownload { partial, .. } = self.download_to(path, package).await?;
                 partial.verify(package).await
             }
             verified => verified,
         }
     }
 
-    /// The path of the partial download.
-    pub(super) fn download_path(&self, package: &PackageReference) -> PathBuf {
-        let name = format!("{}.package", package.digest);
-        self.directories.partial_packages().join(name)
+    /// Downloads and verifies the list of a package's parts.
+    pub(super) async fn download_list(&self, package: &PackageReference) -> Result<PartList, Failure> {
+        let mut attempts = 0;
+        let list = loop {
+            attempts += 1;
+            match self.client.get(&packages::LIST_PARTS, package.digest.clone(), &NoQuery {}).await {
+                Ok(list) => break list,
+                Err(error) if error.is_unreachable() && attempts < ATTEMPTS_MAX => {
+                    host::delay(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
+                }
+                Err(error) => return Err(failure_of(FailureCode::FetchFailed, &error)),
+            }
+        };
+
+        if list.reference() != *package {
+            return Err(damaged_failure(package, "the digest of its list of parts is wrong"));
+        }
+        Ok(list)
+    }
+
+    /// The path of the partial download for the directory with this name.
+    pub(super) fn download_path(&self, name: &Digest) -> PathBuf {
+        self.directories.partial_packages().join(format!("{name}.package"))
     }
 
     /// Downloads all bytes.

@@ -9,15 +9,16 @@ use common::application::image::ImageSource;
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
+use common::parts::PartList;
 use common::size::ByteSize;
-use package::{Contents, Exemptions, GitIgnored, PMIGNORE, PackError, SkippedFile};
+use package::{Contents, Exemptions, GitIgnored, KnownParts, PMIGNORE, PackError, Packed, SkippedFile};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::dockerfile::{build_context, hidden_notice};
 use crate::projects::manifest::Manifest;
 use crate::projects::revision;
-use crate::projects::temporary::TemporaryFile;
+use crate::projects::temporary::{TemporaryDirectory, TemporaryFile};
 
 /// Packages up to this size are uploaded whole, without looking for the changes first.
 const FULL_UPLOAD_BYTES: u64 = 128 * 1024;
@@ -36,7 +37,35 @@ pub(super) struct Package {
     pub(super) reference: PackageReference,
     pub(super) notices: Vec<String>,
     pub(super) seeds: Seeds,
-    file: TemporaryFile,
+    archives: Archives,
+}
+
+/// The files of a package.
+enum Archives {
+    Whole(TemporaryFile),
+    /// The directory has a file for each part.
+    Parts(TemporaryDirectory, PartList),
+}
+
+impl Archives {
+    /// Packs a directory as one archive. Blocks.
+    fn whole(contents: &Contents, progress: &dyn Fn(u64)) -> Result<(Self, Packed), PackError> {
+        let file = TemporaryFile::new().map_err(temporary_error)?;
+        let packed = contents.pack(&file.path(), progress)?;
+        Ok((Self::Whole(file), packed))
+    }
+
+    /// Packs a directory in parts. Blocks.
+    fn parts(contents: &Contents, progress: &dyn Fn(u64)) -> Result<(Self, Packed), PackError> {
+        let directory = TemporaryDirectory::new().map_err(temporary_error)?;
+        let parts = contents.pack_parts(directory.path(), &KnownParts::new(), progress)?;
+        let packed = Packed { reference: parts.list.reference(), left_out: parts.left_out };
+        Ok((Self::Parts(directory, parts.list), packed))
+    }
+}
+
+fn temporary_error(source: io::Error) -> PackError {
+    PackError::Write { path: std::env::temp_dir(), source }
 }
 
 impl Package {
@@ -69,14 +98,15 @@ impl Package {
         check_mounted(&contents, &mounted, action)?;
         let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
 
-        let file = TemporaryFile::new()
-            .map_err(|error| CommandError::file(format!("{action}: make a temporary file"), &error))?;
+        // A single archive is always right, and the next request reports a cluster that does not answer.
+        let has_parts = contents.has_parts() && connection.client.supports_parts().await.unwrap_or(false);
+        let pack = if has_parts { Archives::parts } else { Archives::whole };
+
         progress.begin_bytes("packing", contents.bytes());
-        let target = file.path();
         let position = progress.position();
         let seed_directories = manifest.settings.seeds.clone();
-        let (packed, seeds) = run_blocking(action, move || {
-            Ok((contents.pack(&target, &position)?, fingerprint_seeds(&contents, seed_directories)))
+        let ((archives, packed), seeds) = run_blocking(action, move || {
+            Ok((pack(&contents, &position)?, fingerprint_seeds(&contents, seed_directories)))
         })
         .await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
@@ -100,10 +130,10 @@ impl Package {
         for notice in &notices {
             progress.line(&format!("notice: {notice}"));
         }
-        Ok(Self { reference: packed.reference, notices, seeds, file })
+        Ok(Self { reference: packed.reference, notices, seeds, archives })
     }
 
-    /// Uploads the package. If the application exists and the package is large, only the changes are sent.
+    /// Uploads the package. Of a large package, only the changes are sent.
     pub(super) async fn upload(
         &self,
         connection: &Connection,
@@ -111,22 +141,27 @@ impl Package {
         action: &str,
     ) -> CommandResult {
         let progress = &connection.progress;
-        if self.reference.size > FULL_UPLOAD_BYTES && self.upload_changes(connection, application).await {
+        if let Archives::Whole(file) = &self.archives
+            && self.reference.size > FULL_UPLOAD_BYTES
+            && self.upload_changes(connection, application, &file.path()).await
+        {
             return Ok(());
         }
 
         progress.begin_bytes("uploading", self.reference.size);
-        connection
-            .client
-            .upload_package(&self.reference, &self.file.path(), &progress.position())
-            .await
-            .map_err(connection.failed(action))?;
+        let client = &connection.client;
+        let position = progress.position();
+        let uploaded = match &self.archives {
+            Archives::Whole(file) => client.upload_package(&self.reference, &file.path(), &position).await,
+            Archives::Parts(directory, list) => client.upload_parts(list, directory.path(), &position).await,
+        };
+        uploaded.map_err(connection.failed(action))?;
         progress.clear();
         Ok(())
     }
 
-    /// Returns true if sending the changes was enough. After any failure, the whole package is sent.
-    async fn upload_changes(&self, connection: &Connection, name: &ApplicationName) -> bool {
+    /// Returns true if sending the changes of a single archive was enough. After any failure, all of it is sent.
+    async fn upload_changes(&self, connection: &Connection, name: &ApplicationName, file: &Path) -> bool {
         let client = &connection.client;
         let applications = client.applications(Some(&connection.workspace), Some(name.as_str())).await;
         let Some(application) = applications.ok().and_then(|applications| applications.into_iter().next()) else {
@@ -134,8 +169,7 @@ impl Package {
         };
 
         connection.progress.spin("comparing");
-        let file = self.file.path();
-        let is_uploaded = client.upload_changes(application.id, &self.reference, &file).await.unwrap_or(false);
+        let is_uploaded = client.upload_changes(application.id, &self.reference, file).await.unwrap_or(false);
         connection.progress.clear();
         is_uploaded
     }

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use tar::{Builder, EntryType, Header};
 
 use super::*;
+use crate::{ArchiveKind, extract};
 
 /// A layer with a line for each entry: `name/`, `name -> link`, `name = hard link` or `name`.
 fn layer(lines: &[&str]) -> Vec<u8> {
@@ -31,19 +32,58 @@ fn layer(lines: &[&str]) -> Vec<u8> {
     builder.into_inner().unwrap()
 }
 
-fn apply(root: &Path, layers: &[&[&str]]) -> Result<(), UnpackError> {
-    let mut tree =
-        ImageTree::open(root, None, Limits::default()).map_err(|error| UnpackError::write(root.to_owned(), error))?;
-    layers.iter().try_for_each(|lines| tree.apply(&*layer(lines)))
+/// The two ways to apply a layer, which must have the same result.
+#[derive(Clone, Copy, Debug)]
+enum Way {
+    Directly,
+    Extracted,
+}
+
+fn apply(root: &Path, layers: &[&[&str]], way: Way) -> Result<(), UnpackError> {
+    let write_error = |error| UnpackError::write(root.to_owned(), error);
+    let mut tree = ImageTree::open(root, None, Limits::default()).map_err(write_error)?;
+
+    layers.iter().try_for_each(|lines| match way {
+        Way::Directly => tree.apply(&*layer(lines)),
+        Way::Extracted => {
+            let store = tempfile::tempdir().map_err(write_error)?;
+            let extracted = store.path().join("layer");
+            extract(&*layer(lines), &extracted, ArchiveKind::Layer { owners: None }, &Limits::default())?;
+            tree.apply_extracted(&extracted)
+        }
+    })
+}
+
+#[test]
+fn layer_that_replaces_a_linked_file_leaves_other_trees_unchanged() {
+    let store = tempfile::tempdir().unwrap();
+    let base = store.path().join("base");
+    extract(&*layer(&["kept", "replaced"]), &base, ArchiveKind::Layer { owners: None }, &Limits::default()).unwrap();
+    let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let mut trees = roots.each_ref().map(|root| ImageTree::open(root.path(), None, Limits::default()).unwrap());
+
+    for tree in &mut trees {
+        tree.apply_extracted(&base).unwrap();
+    }
+    apply(roots[1].path(), &[&["replaced"]], Way::Extracted).unwrap();
+
+    let inodes = |name: &str| roots.each_ref().map(|root| root.path().join(name).metadata().unwrap().ino());
+    assert_eq!(inodes("kept")[0], inodes("kept")[1]);
+    assert_ne!(inodes("replaced")[0], inodes("replaced")[1]);
 }
 
 #[test]
 fn later_layers_replace_and_remove_what_earlier_ones_created() {
+    check_replacing_and_removing(Way::Directly);
+    check_replacing_and_removing(Way::Extracted);
+}
+
+fn check_replacing_and_removing(way: Way) {
     let root = tempfile::tempdir().unwrap();
     let first = ["usr/lib/", "lib -> /usr/lib", "gone/a", "opaque/old", "opaque/sub/old", "swap/a", "null device"];
     let second = ["lib/x", "same = usr/lib/x", ".wh.gone", "opaque/sub/new", "opaque/.wh..wh..opq", "swap"];
 
-    apply(root.path(), &[&first, &second]).unwrap();
+    apply(root.path(), &[&first, &second], way).unwrap();
 
     let metadata = |path: &str| root.path().join(path).symlink_metadata().ok();
     assert_eq!(metadata("usr/lib/x").unwrap().ino(), metadata("same").unwrap().ino());
@@ -71,9 +111,9 @@ fn a_hostile_layer_changes_nothing_outside_of_its_directory() {
         &[".wh..."],
     ];
 
-    for attack in attacks {
+    for (attack, way) in attacks.into_iter().flat_map(|attack| [(attack, Way::Directly), (attack, Way::Extracted)]) {
         let root = tempfile::tempdir_in(outside.path()).unwrap();
-        let outcome = apply(root.path(), &[attack]);
+        let outcome = apply(root.path(), &[attack], way);
 
         let secret = outside.path().join("secret");
         assert_eq!(fs::read_to_string(&secret).unwrap(), "kept", "{attack:?}: {outcome:?}");

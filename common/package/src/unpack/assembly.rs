@@ -1,0 +1,78 @@
+//! Makes the tree of a package from its extracted parts.
+//!
+//! All parts go through one layout, so it also refuses a part that writes through a link of another, or repeats its path.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use super::archive::{Entry, EntryKind};
+use super::extracted::Extracted;
+use super::layout::Layout;
+use super::{Limits, UnpackError, UnpackSummary, create_or_remove};
+
+/// How a tree gets its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// As hard links. Nothing may ever write to the files of such a tree, or change their modes.
+    Link,
+    /// As copies, which may be changed.
+    Copy,
+}
+
+/// The description of a tree.
+#[derive(Clone, Copy, Debug)]
+pub struct Assembly<'a> {
+    /// The directories of the extracted parts, in order.
+    pub parts: &'a [PathBuf],
+    /// Only the entries whose paths begin with this text are created.
+    pub prefix: &'a str,
+    /// The owner for whom the parts were extracted.
+    pub owner: Option<u32>,
+    /// The time for entries that still have none.
+    pub deployed: SystemTime,
+    /// Whether files are linked or copied.
+    pub sharing: Sharing,
+}
+
+/// Creates the directory `destination` with the entries of all parts. The limits apply to all parts together.
+///
+/// # Errors
+/// Says what was refused or failed. `destination` is then removed, unless it existed before.
+pub fn assemble(assembly: &Assembly<'_>, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
+    create_or_remove(destination, || {
+        let mut layout = Layout::new(destination, limits, assembly.owner)?;
+        for part in assembly.parts {
+            let mut extracted = Extracted::open(part)?;
+            while let Some(entry) = extracted.next_entry()? {
+                if entry.path.starts_with(assembly.prefix.as_bytes()) {
+                    add(&mut layout, &entry, &extracted, assembly)?;
+                }
+            }
+        }
+        layout.finish()
+    })
+}
+
+fn add(layout: &mut Layout, entry: &Entry, extracted: &Extracted, assembly: &Assembly<'_>) -> Result<(), UnpackError> {
+    let path = &entry.path;
+    let metadata = entry.metadata.or_modified(assembly.deployed);
+
+    match &entry.kind {
+        EntryKind::Directory => layout.add_directory(path, metadata),
+        EntryKind::File { size } => {
+            // A link cannot have a time of its own.
+            let may_link = assembly.sharing == Sharing::Link && entry.metadata.has_time();
+            if may_link && layout.link_file(path, *size, extracted)? {
+                return Ok(());
+            }
+
+            let file = layout.add_file(path, metadata, *size)?;
+            extracted
+                .copy_file(&file, metadata.modified())
+                .map_err(|source| UnpackError::write(layout.disk_path(path), source))
+        }
+        EntryKind::SymbolicLink { target } => layout.add_symbolic_link(path, target),
+        EntryKind::HardLink { target } => layout.add_hard_link(path, target),
+        EntryKind::Special { reason } => Err(UnpackError::refused(path, reason)),
+    }
+}
