@@ -208,7 +208,7 @@ pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
 }
 
 /// Prints a message for the user that is not an error.
-fn print_notice(notice: &str) {
+pub(crate) fn print_notice(notice: &str) {
     // A closed standard error does not stop an import.
     writeln!(io::stderr(), "note: {notice}").ok();
 }

@@ -8,6 +8,7 @@
 
 mod archive;
 mod browse;
+mod export;
 mod kept;
 mod merge;
 mod moment;
@@ -21,13 +22,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use common::api::backups::FileConsistency;
-use common::freeze::SOCKET_VARIABLE;
-
+pub(crate) use self::export::FileFault;
 use self::kept::KeptFiles;
 pub(crate) use self::kept::sync;
-use self::part::Part;
-use self::sqlite::{Copies, CopyFailure};
 pub(crate) use self::sqlite::{SIDECARS, with_suffix};
 use super::{ClientTask, DataSelector, failed};
 use crate::database::test_restore::print_contents;
@@ -46,8 +43,8 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::List | ClientTask::Read, ..) => {
             browse::run(task, path).map_err(|error| failed(format!("could not read that path: {error}")))
         }
-        (ClientTask::Export, ..) => export(path),
-        (ClientTask::Backup, ..) => back_up(path),
+        (ClientTask::Export, ..) => export::export(path),
+        (ClientTask::Backup, ..) => export::back_up(path, selector.tolerate),
         (ClientTask::Import, ..) => import(path),
         (ClientTask::Restore, _, Some(number)) => {
             let files = open(path)?;
@@ -74,42 +71,6 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
             Err(failed("`--with` and `--keep` must choose the files"))
         }
         _ => Err(failed("the service is a directory: use `pm service export` and `import`")),
-    }
-}
-
-/// The last line on standard error tells the leader how the files were read.
-fn back_up(path: &Path) -> Result<(), ToolError> {
-    let scratch = tempfile::tempdir().map_err(copy_error)?;
-    let copy = scratch.path().join("files");
-    let is_local = super::directories()?.iter().any(|local| local == path);
-    let copied = if !is_local {
-        Err(io::Error::other("they are on shared storage"))
-    } else if std::env::var_os(SOCKET_VARIABLE).is_none() {
-        Err(io::Error::other("their node has no sandboxes"))
-    } else {
-        moment::copy(path, &copy)
-    };
-
-    let consistency = match copied {
-        Ok(frozen) => export(&copy).map(|()| FileConsistency::Frozen(frozen)),
-        Err(error) => {
-            drop(scratch);
-            export(path).map(|()| FileConsistency::Live(error.to_string()))
-        }
-    };
-
-    writeln!(io::stderr(), "{}", serde_json::json!(consistency?)).map_err(copy_error)
-}
-
-fn export(path: &Path) -> Result<(), ToolError> {
-    let part = Part::all_of(path);
-    let mut copies = Copies::new().map_err(copy_error)?;
-    match copies.add_databases_of(&part).first() {
-        // A schedule would delete backups of the undamaged database to make room for a backup of the damaged one.
-        Some(CopyFailure { database, reason }) => {
-            Err(failed(format!("could not copy the SQLite database `{}`: {reason}", database.display())))
-        }
-        None => archive::pack(&[part], &copies, io::stdout().lock()),
     }
 }
 

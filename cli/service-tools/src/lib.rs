@@ -9,6 +9,7 @@ mod error;
 mod failure;
 mod input;
 pub mod kept_paths;
+mod report;
 
 use std::path::PathBuf;
 
@@ -113,6 +114,9 @@ pub(crate) struct DataSelector {
     /// Leave out the rows in a test.
     #[arg(long)]
     schema: bool,
+    /// Complete a backup despite such files, and report them.
+    #[arg(long, value_enum, value_name = "FILES")]
+    tolerate: Option<directory::FileFault>,
 }
 
 /// A service that has data.

@@ -74,7 +74,14 @@ impl BackupRunner {
         if transfer.is_managed() {
             transfer.admit().await?;
         }
-        self.client(attempt, &["backup"], stream::empty()).await
+
+        let mut task = vec!["backup"];
+        let can_warn = self.supports(Feature::BackupWarnings) && self.hearts_support(Feature::BackupWarnings).await;
+        if transfer.is_directory() && can_warn {
+            // After a final backup, the files are deleted, so it may not leave any out.
+            task.extend(["--tolerate", if due.order.is_final_backup() { "damaged" } else { "unreadable" }]);
+        }
+        self.client(attempt, &task, stream::empty()).await
     }
 
     /// The server whose volume has the data of an order, if it runs from an image.

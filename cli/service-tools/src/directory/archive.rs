@@ -15,7 +15,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use rustix::fs::fstatvfs;
 
-use super::part::Part;
+use super::part::{FAILURES_MAX, FileFailure, Part};
 use super::sqlite::Copies;
 use crate::error::ToolError;
 use crate::failed;
@@ -35,11 +35,14 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const LINES_MAX: usize = 20;
 /// Lines of `tar` that only say that it failed, but not why.
 const GENERIC_ERRORS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
+/// What follows the name of a file that `tar` could not read.
+const FAILED_READ: &str = ": Warning: ";
 
-/// Writes an archive, in which the copies replace the original databases.
-pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> Result<(), ToolError> {
+/// Writes an archive, in which the copies replace the original databases. Returns the files that could not be read.
+pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> Result<Vec<FileFailure>, ToolError> {
     let mut command = tar();
     command.args(["--create", "--sparse", "--anchored", "--no-wildcards"]);
+    command.args(["--ignore-failed-read", "--quoting-style=literal"]);
     command.arg(format!("--exclude={LEGACY_STAGING}"));
     command.arg(option("--exclude-from=", &copies.originals()));
     command.arg(option("--directory=", &copies.directory()));
@@ -57,8 +60,9 @@ pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> R
         io::copy(&mut archive, &mut encoder).map_err(write_error)?;
     }
 
-    process.wait_for_exit(&[0, FILES_CHANGED_EXIT_CODE])?;
-    encoder.finish().and_then(|mut output| output.flush()).map_err(write_error)
+    let unreadable = process.wait_for_exit(&[0, FILES_CHANGED_EXIT_CODE])?;
+    encoder.finish().and_then(|mut output| output.flush()).map_err(write_error)?;
+    Ok(unreadable)
 }
 
 /// Unpacks an archive into an empty directory. Fails if the archive is incomplete.
@@ -144,32 +148,33 @@ fn check_space(disk: &File) -> Result<(), ToolError> {
 /// A running `tar`. Dropping this value kills the process.
 struct TarProcess {
     child: Child,
-    stderr: Option<JoinHandle<VecDeque<String>>>,
+    stderr: Option<JoinHandle<TarMessages>>,
 }
 
 impl TarProcess {
     fn start(command: &mut Command) -> Result<Self, ToolError> {
         let mut child =
             command.stderr(Stdio::piped()).spawn().map_err(|error| failed(format!("could not start tar: {error}")))?;
-        let stderr = child.stderr.take().map(|errors| std::thread::spawn(move || last_lines(errors)));
+        let stderr = child.stderr.take().map(|errors| std::thread::spawn(move || TarMessages::read(errors)));
         Ok(Self { child, stderr })
     }
 
-    /// Waits for `tar` to end. If the exit code is not in `ok_codes`, the last message is the reason.
-    fn wait_for_exit(mut self, ok_codes: &[i32]) -> Result<(), ToolError> {
+    /// Waits for `tar` to end, and returns the files that it could not read. If the exit code is not in `ok_codes`, the
+    /// last message is the reason.
+    fn wait_for_exit(mut self, ok_codes: &[i32]) -> Result<Vec<FileFailure>, ToolError> {
         let status = self.child.wait().map_err(|error| failed(format!("could not wait for tar: {error}")))?;
         let stderr = self.stderr.take().and_then(|stderr| stderr.join().ok()).unwrap_or_default();
 
         if status.code().is_some_and(|code| ok_codes.contains(&code)) {
-            for line in stderr {
+            for line in stderr.last_lines {
                 // A closed standard error is no reason to fail after `tar` has succeeded.
                 writeln!(io::stderr(), "{line}").ok();
             }
-            return Ok(());
+            return Ok(stderr.unreadable);
         }
 
         let is_reason = |line: &&String| !GENERIC_ERRORS.iter().any(|generic| line.starts_with(generic));
-        let reason = stderr.iter().rfind(is_reason);
+        let reason = stderr.last_lines.iter().rfind(is_reason);
         Err(failed(reason.map_or_else(|| format!("tar ended with {status}"), Clone::clone)))
     }
 }
@@ -181,13 +186,42 @@ impl Drop for TarProcess {
     }
 }
 
-fn last_lines(output: impl Read) -> VecDeque<String> {
-    let mut lines = VecDeque::new();
-    for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
-        if lines.len() == LINES_MAX {
-            lines.pop_front();
+/// What `tar` has written to standard error.
+#[derive(Default)]
+struct TarMessages {
+    unreadable: Vec<FileFailure>,
+    /// The last of all other lines.
+    last_lines: VecDeque<String>,
+}
+
+impl TarMessages {
+    fn read(errors: impl Read) -> Self {
+        let mut messages = Self::default();
+        for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
+            let line = String::from_utf8_lossy(&line).into_owned();
+            if let Some(failure) = failed_read(&line) {
+                messages.unreadable.push(failure);
+                messages.unreadable.truncate(FAILURES_MAX);
+                continue;
+            }
+
+            if messages.last_lines.len() == LINES_MAX {
+                messages.last_lines.pop_front();
+            }
+            messages.last_lines.push_back(line);
         }
-        lines.push_back(String::from_utf8_lossy(&line).into_owned());
+        messages
     }
-    lines
+}
+
+/// Reads a line such as `tar: ./notes: Warning: Cannot open: Permission denied`. Warnings about attributes do not
+/// count, because many file systems have none.
+fn failed_read(line: &str) -> Option<FileFailure> {
+    let (path, warning) = line.trim_start_matches("tar: ").rsplit_once(FAILED_READ)?;
+    if warning.contains("xattr") || warning.contains("acl_") {
+        return None;
+    }
+
+    let reason = warning.rsplit(": ").next().unwrap_or(warning);
+    Some(FileFailure { path: path.into(), reason: reason.to_owned() })
 }

@@ -30,7 +30,7 @@ use self::assembly::Assembly;
 pub(super) use self::store::StoredCopy;
 pub(super) use self::stream::{send_move, send_round};
 use self::tracker::{BlockWriter, Index, Tracker};
-use super::part::Part;
+use super::part::{FileFailure, Part};
 
 /// The unit in which changes are found. In memory, a block's hash takes a two-thousandth of the block's size.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -71,9 +71,16 @@ impl Entry {
 /// The names and values of extended attributes, which include ACLs.
 type Attributes = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Copies a directory to `target`, and returns for how long the application was frozen. The text of an error is worded
-/// to follow "because".
-pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
+/// A finished copy for a backup.
+pub(super) struct FrozenCopy {
+    /// For how long the application was frozen.
+    pub(super) duration: Span,
+    /// The files that the copy lacks.
+    pub(super) unreadable: Vec<FileFailure>,
+}
+
+/// Copies a directory to `target`. The text of an error is worded to follow "because".
+pub(super) fn copy(live: &Path, target: &Path) -> io::Result<FrozenCopy> {
     // SQLite databases are copied once more, to check them.
     let needed = host::directory_size(live).saturating_mul(2).saturating_add(DISK_RESERVE_BYTES);
     if target.parent().and_then(host::free_bytes).is_some_and(|free| free < needed) {
@@ -82,7 +89,7 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
 
     let assembly = Assembly::new(target.with_extension("numbered"))?;
     let mut write = |block, bytes: &[u8]| assembly.write_if_room(block, bytes);
-    let mut tracker = Tracker::new(vec![Part::all_of(live)], Index::default());
+    let mut tracker = Tracker::new(vec![Part::all_of(live)], Index::default()).skipping_unreadable();
     for _ in 0..FREEZES_MAX {
         tracker.catch_up(&mut write)?;
         if let Some(frozen) = frozen_pass(&mut tracker, &mut write)? {
@@ -90,7 +97,8 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
             fs::create_dir(target)?;
             assembly.link(target, tracker.entries())?;
             assembly.remove()?;
-            return Ok(Span(u64::try_from(frozen.as_millis()).unwrap_or(u64::MAX)));
+            let duration = Span(u64::try_from(frozen.as_millis()).unwrap_or(u64::MAX));
+            return Ok(FrozenCopy { duration, unreadable: tracker.into_unreadable() });
         }
     }
 

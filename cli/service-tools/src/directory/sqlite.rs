@@ -15,7 +15,7 @@ use std::time::Duration;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
-use super::part::Part;
+use super::part::{FAILURES_MAX, FileFailure, Part};
 
 /// The first bytes of a database.
 const HEADER: &[u8] = b"SQLite format 3\0";
@@ -26,11 +26,12 @@ pub(crate) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A database that could not be copied.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct CopyFailure {
-    pub(super) database: PathBuf,
-    pub(super) reason: String,
+/// Whether a program may write to the databases while they are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Writers {
+    Running,
+    /// The files are a copy of one moment.
+    Absent,
 }
 
 /// Copies of databases, which are deleted when this value is dropped.
@@ -66,8 +67,9 @@ impl Copies {
         self.temp_dir.path().join("originals")
     }
 
-    /// Copies the databases of `part`. Returns the databases that could not be copied, with the reasons.
-    pub(super) fn add_databases_of(&mut self, part: &Part) -> Vec<CopyFailure> {
+    /// Copies the databases of `part`. Returns those that are damaged or could not be copied: an archive gets their
+    /// original files.
+    pub(super) fn add_databases_of(&mut self, part: &Part, writers: Writers) -> Vec<FileFailure> {
         let mut failures = Vec::new();
         let mut pending = vec![part.name.clone()];
         while let Some(directory) = pending.pop() {
@@ -78,17 +80,23 @@ impl Copies {
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     pending.push(name);
                 } else if is_database(&path)
-                    && let Err(error) = self.add(&path, &name)
+                    && let Err(error) = self.add(&path, &name, writers)
                     && path.exists()
+                    && failures.len() < FAILURES_MAX
                 {
-                    failures.push(CopyFailure { database: name, reason: error });
+                    failures.push(FileFailure { path: name, reason: error });
                 }
             }
         }
         failures
     }
 
-    fn add(&mut self, path: &Path, name: &Path) -> Result<(), String> {
+    fn add(&mut self, path: &Path, name: &Path, writers: Writers) -> Result<(), String> {
+        // SQLite's copy has other bytes, and an application may have stored the checksum of an uploaded database.
+        if writers == Writers::Absent && !has_pending_changes(path) {
+            return check(path);
+        }
+
         let to_message = |error: io::Error| error.to_string();
         if name.as_os_str().as_bytes().contains(&b'\n') {
             return Err("its name has a line break".to_owned());
@@ -129,6 +137,12 @@ pub(super) fn is_database(path: &Path) -> bool {
     is_candidate && File::open(path).is_ok_and(|mut file| file.read_exact(&mut header).is_ok()) && header == HEADER
 }
 
+/// True if a database is not complete without its `-wal` or `-journal` file.
+fn has_pending_changes(path: &Path) -> bool {
+    let has_content = |suffix: &str| fs::metadata(with_suffix(path, suffix)).is_ok_and(|file| file.len() > 0);
+    has_content("-wal") || has_content("-journal")
+}
+
 /// Copies a database as it is between two transactions, and checks the copy.
 fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
     let to_message = |error: rusqlite::Error| error.to_string();
@@ -154,8 +168,13 @@ fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
     check(to)
 }
 
+/// Checks a database without pending changes, and neither changes nor creates any file.
 fn check(path: &Path) -> Result<(), String> {
-    let copy = Connection::open(path).map_err(|error| error.to_string())?;
+    let escaped: Vec<String> = path.as_os_str().as_bytes().iter().map(|byte| format!("%{byte:02X}")).collect();
+    let uri = format!("file:{}?immutable=1", escaped.concat());
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+    let copy = Connection::open_with_flags(uri, flags).map_err(|error| error.to_string())?;
+
     match copy.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0)) {
         Ok(answer) if answer == "ok" => Ok(()),
         Ok(answer) => Err(format!("it is damaged: {answer}")),

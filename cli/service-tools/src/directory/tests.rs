@@ -12,10 +12,10 @@ use rusqlite::Connection;
 use testing::{need, require};
 
 use super::archive;
+use super::export::{self, FileFault};
 use super::kept::KeptFiles;
 use super::merge::merge;
-use super::part::Part;
-use super::sqlite::Copies;
+use super::sqlite::Writers;
 use crate::error::ToolError;
 
 /// Writes files with their names as content.
@@ -36,11 +36,8 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 fn pack(directory: &Path) -> Vec<u8> {
-    let part = Part::all_of(directory);
-    let mut copies = Copies::new().unwrap();
-    assert_eq!(copies.add_databases_of(&part), []);
     let mut archive = Vec::new();
-    archive::pack(&[part], &copies, &mut archive).unwrap();
+    export::pack(directory, Writers::Running, &mut archive).unwrap().into_warnings(None).unwrap();
     archive
 }
 
@@ -298,9 +295,13 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
 }
 
 #[test]
-fn damaged_database_is_reported() {
+fn damaged_and_intact_databases_come_back_with_their_bytes() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let path = temp_dir.path().join("site.db");
+    let live = temp_dir.path().join("live");
+    write(&live, &["invoice"]);
+    let upload = "PRAGMA journal_mode = WAL; CREATE TABLE a (b); CREATE TABLE c (d); INSERT INTO a VALUES (1);";
+    Connection::open(live.join("up?load%.db")).unwrap().execute_batch(upload).unwrap();
+    let path = live.join("site.db");
     let database = Connection::open(&path).unwrap();
     let fill = "CREATE TABLE t (a); INSERT INTO t SELECT randomblob(900) FROM (VALUES (1), (2), (3), (4), (5), \
          (6), (7), (8));";
@@ -310,8 +311,19 @@ fn damaged_database_is_reported() {
     file.seek(SeekFrom::Start(4096)).unwrap();
     io::copy(&mut io::repeat(7).take(4096), &mut file).unwrap();
 
-    let failures = Copies::new().unwrap().add_databases_of(&Part::all_of(temp_dir.path()));
+    for (writers, exact) in [(Writers::Absent, &["site.db", "up?load%.db"][..]), (Writers::Running, &["site.db"][..])] {
+        let mut archive = Vec::new();
+        let bad_files = export::pack(&live, writers, &mut archive).unwrap();
+        let new = tempfile::tempdir().unwrap();
+        archive::unpack(&archive[..], new.path()).unwrap();
 
-    assert_eq!(failures[0].database, Path::new("./site.db"));
-    assert!(failures[0].reason.contains("damaged"), "{failures:?}");
+        let warnings = bad_files.into_warnings(Some(FileFault::Damaged)).unwrap();
+        assert!(warnings.len() == 1 && warnings[0].message.contains("damaged"), "{warnings:?}");
+        assert_eq!(warnings[0].file.as_deref(), Some("site.db"));
+        assert_eq!(names(new.path()), ["invoice", "site.db", "up?load%.db"]);
+        for name in exact {
+            assert!(fs::read(new.path().join(name)).unwrap() == fs::read(live.join(name)).unwrap(), "{name}");
+        }
+    }
+    assert!(export::pack(&live, Writers::Absent, io::sink()).unwrap().into_warnings(None).is_err());
 }

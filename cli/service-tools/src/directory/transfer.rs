@@ -56,7 +56,10 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
                 moment::send_move(parts, &root, input, output).map_err(copy_error)?;
             } else {
                 // The application has stopped, so its databases need no copies.
-                archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
+                let unreadable = archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
+                if let Some(file) = unreadable.first() {
+                    return Err(failed(format!("could not read `{}`: {}", file.path.display(), file.reason)));
+                }
             }
 
             // The agent must start nothing here from now on. It must remember that even after a power cut, because

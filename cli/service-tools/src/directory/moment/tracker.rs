@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Attributes, BLOCK_BYTES, Block, Entry};
 use crate::directory::kept::sync;
-use crate::directory::part::Part;
+use crate::directory::part::{FAILURES_MAX, FileFailure, Part};
 
 /// The file systems that are known to set the time in this way: ext4, XFS and Btrfs. On others, each pass reads all
 /// files.
@@ -54,6 +54,8 @@ pub(super) struct Tracker {
     /// When the present pass began, or its flush ended.
     started: Instant,
     buffer: Vec<u8>,
+    /// The files that the present pass was not allowed to read. None if such a file is an error.
+    unreadable: Option<Vec<FileFailure>>,
 }
 
 /// The content of a copy.
@@ -102,7 +104,18 @@ impl Tracker {
             is_flush_due: false,
             started: Instant::now(),
             buffer: vec![0; block_length(BLOCK_BYTES)],
+            unreadable: None,
         }
+    }
+
+    /// Leaves out the files that may not be read, instead of failing.
+    pub(super) fn skipping_unreadable(self) -> Self {
+        Self { unreadable: Some(Vec::new()), ..self }
+    }
+
+    /// The files that the last pass left out.
+    pub(super) fn into_unreadable(self) -> Vec<FileFailure> {
+        self.unreadable.unwrap_or_default()
     }
 
     /// The names that the last pass saw.
@@ -175,6 +188,9 @@ impl Tracker {
     pub(super) fn run_pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
         self.pass += 1;
         let writes_before = self.blocks_written;
+        if let Some(unreadable) = &mut self.unreadable {
+            unreadable.clear();
+        }
 
         let mut pending: Vec<_> =
             self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path()))).collect();
@@ -193,11 +209,15 @@ impl Tracker {
                 Ok(())
             });
 
-            // The next pass sees what has become of a file that the application is replacing.
-            if let Err(error) = visited
-                && !matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
-            {
-                return Err(io::Error::other(format!("`{}` could not be copied: {error}", name.display())));
+            let Err(error) = visited else { continue };
+            match (Errno::from_io_error(&error), &mut self.unreadable) {
+                // The next pass sees what has become of a file that the application is replacing.
+                (Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP), _) => {}
+                (Some(Errno::ACCESS), Some(unreadable)) => {
+                    unreadable.push(FileFailure { path: name, reason: "Permission denied".to_owned() });
+                    unreadable.truncate(FAILURES_MAX);
+                }
+                _ => return Err(io::Error::other(format!("`{}` could not be copied: {error}", name.display()))),
             }
         }
 
