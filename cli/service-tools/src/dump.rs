@@ -1,5 +1,5 @@
 //! Copies a dump to the client of a database. Rules for PostgreSQL and MySQL say which statements are left out or
-//! written differently. Rows are always copied as they are.
+//! written differently. Rows are copied as they are, apart from values that only the server may compute.
 //!
 //! To read how: [`lexer`] recognizes strings and comments, [`script`] puts statements together, [`copy`] asks the rules
 //! in [`postgres`] and [`mysql`], and [`completeness`] says whether the end is there.
@@ -66,8 +66,18 @@ pub(super) trait Rules {
     /// Decides about a line for the client.
     fn decide_command(&self, line: &str) -> Result<Decision, String>;
 
-    /// Sees a statement that only has data.
-    fn observe_data(&mut self, _statement: &Statement<'_>) {}
+    /// Decides about a statement that only has data.
+    fn decide_data(&mut self, _statement: &Statement<'_>) -> Decision {
+        Decision::Keep
+    }
+
+    /// Decides about more of the previous statement, or its rows.
+    fn decide_more(&mut self, _text: &[u8]) -> Decision {
+        Decision::Keep
+    }
+
+    /// Sees a comment between statements.
+    fn observe_comment(&mut self, _text: &str) {}
 
     /// Further information about an error of the server.
     fn explain(&self, _reason: &str) -> Option<String> {
@@ -100,6 +110,10 @@ impl<R: Rules> Rules for SchemaOnly<'_, R> {
 
     fn decide_command(&self, line: &str) -> Result<Decision, String> {
         self.0.decide_command(line)
+    }
+
+    fn observe_comment(&mut self, text: &str) {
+        self.0.observe_comment(text);
     }
 
     fn notices(&self) -> Vec<String> {
@@ -176,10 +190,12 @@ impl ImportProgress {
     fn decide<R: Rules>(&mut self, fragment: &Fragment<'_>, rules: &mut R) -> Result<Decision, String> {
         let (decision, line) = match fragment {
             Fragment::Space(_) => return Ok(Decision::Keep),
-            Fragment::More(_) if !self.is_skipping => return Ok(Decision::Keep),
+            Fragment::More(text) if !self.is_skipping => return Ok(rules.decide_more(text)),
             Fragment::More(_) => return Ok(Decision::LeaveOut),
             Fragment::Comment(text) => {
-                self.completeness.observe(&String::from_utf8_lossy(text));
+                let text = String::from_utf8_lossy(text);
+                self.completeness.observe(&text);
+                rules.observe_comment(&text);
                 return Ok(Decision::LeaveOut);
             }
             Fragment::Command(text, line) => {
@@ -213,8 +229,7 @@ impl ImportProgress {
 
         if is_data {
             self.databases.use_current()?;
-            rules.observe_data(statement);
-            return Ok(if R::HAS_ROWS { Decision::Keep } else { Decision::LeaveOut });
+            return Ok(if R::HAS_ROWS { rules.decide_data(statement) } else { Decision::LeaveOut });
         }
 
         self.completeness.observe(&head);

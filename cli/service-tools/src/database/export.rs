@@ -3,15 +3,19 @@
 mod mysql;
 mod postgres;
 
-use std::io::{self, Write as _};
+use std::io::{self, BufWriter, Write};
 use std::process::{Command, Stdio};
 
+use common::api::backups::{BackupReport, BackupWarning};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::{Database, wait};
+use super::{Database, print_notice, wait};
 use crate::error::ToolError;
-use crate::failed;
+use crate::{failed, report};
+
+/// The most that is collected before it is compressed or written.
+const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The purpose of a dump.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,7 +26,7 @@ enum DumpKind {
     Backup,
 }
 
-/// How to make a dump.
+/// A program that writes a whole dump.
 struct Export {
     /// SQL that precedes what the program writes.
     preamble: String,
@@ -30,38 +34,47 @@ struct Export {
 }
 
 impl Export {
-    fn of(database: &Database, kind: DumpKind) -> Result<Self, ToolError> {
-        match database.protocol {
-            "mysql" => mysql::prepare(database, kind),
-            _ => postgres::prepare(database, kind),
-        }
+    fn write(mut self, database: &Database, output: &mut dyn Write) -> Result<(), ToolError> {
+        let mut child = database.spawn(self.program.stdout(Stdio::piped()))?;
+        let mut dump = child.stdout.take().ok_or_else(|| failed("the program has no output"))?;
+        let copied = output.write_all(self.preamble.as_bytes()).and_then(|()| io::copy(&mut dump, output));
+
+        // The program ends when it can no longer write.
+        drop(dump);
+        wait(database.kind.client.export[0], &mut child)?;
+        copied.map(drop).map_err(|error| write_error(&error))
     }
 }
 
 /// Writes a dump to standard output.
 pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
-    let Export { preamble, program } = Export::of(database, DumpKind::Export)?;
-    let mut output = io::stdout().lock();
-    output.write_all(preamble.as_bytes()).and_then(|()| output.flush()).map_err(|error| write_error(&error))?;
-    Err(database.exec(program))
+    for warning in write(database, DumpKind::Export, io::stdout().lock())? {
+        print_notice(&warning.message);
+    }
+    Ok(())
 }
 
 /// Writes a compressed dump to standard output.
 pub(crate) fn back_up(database: &Database) -> Result<(), ToolError> {
-    let Export { preamble, mut program } = Export::of(database, DumpKind::Backup)?;
-    let mut child = database.spawn(program.stdout(Stdio::piped()))?;
-    let mut dump = child.stdout.take().ok_or_else(|| failed("the program has no output"))?;
-
     let mut encoder = GzEncoder::new(io::stdout().lock(), Compression::fast());
-    let copied = encoder
-        .write_all(preamble.as_bytes())
-        .and_then(|()| io::copy(&mut dump, &mut encoder))
-        .and_then(|_| encoder.finish()?.flush());
+    let warnings = write(database, DumpKind::Backup, &mut encoder)?;
+    encoder.finish().and_then(|mut output| output.flush()).map_err(|error| write_error(&error))?;
 
-    // The program ends when it can no longer write.
-    drop(dump);
-    wait(database.kind.client.export[0], &mut child)?;
-    copied.map_err(|error| write_error(&error))
+    report::print(BackupReport { consistency: None, warnings })
+}
+
+/// Writes a dump, and returns how it differs from the database.
+fn write(database: &Database, kind: DumpKind, output: impl Write) -> Result<Vec<BackupWarning>, ToolError> {
+    let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
+    let warnings = if database.protocol == "mysql" {
+        mysql::write(database, kind, &mut output)?
+    } else {
+        postgres::prepare(database, kind)?.write(database, &mut output)?;
+        Vec::new()
+    };
+
+    output.flush().map_err(|error| write_error(&error))?;
+    Ok(warnings)
 }
 
 fn write_error(error: &io::Error) -> ToolError {

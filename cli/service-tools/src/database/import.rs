@@ -30,6 +30,8 @@ const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout
      FROM information_schema.events WHERE event_schema = DATABASE()";
 /// The beginning of lines in which MySQL's client adds details about a statement.
 const WARNING_PREFIXES: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
+/// The beginning of the line about a value that is too long, or is not a member of its `ENUM`.
+const CUT_VALUE_WARNING: &str = "Warning (Code 1265)";
 
 /// Adds the data from standard input to the database.
 pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
@@ -138,12 +140,17 @@ impl Client<'_> {
 fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
     let mut output = io::stdout().lock();
     let mut line = Vec::new();
+    let mut has_cut_value = false;
 
     while from.read_until(b'\n', &mut line)? > 0 {
         let is_warning = WARNING_PREFIXES.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
         let text = String::from_utf8_lossy(&line);
         if is_warning && text.contains(BAD_STRING_ERROR) {
             return Ok(Some(text.trim_end().to_owned()));
+        }
+        if text.starts_with(CUT_VALUE_WARNING) && !has_cut_value {
+            has_cut_value = true;
+            print_notice(&format!("a value did not fit its column, and there may be more: {}", text.trim_end()));
         }
         if !is_warning {
             output.write_all(&line)?;

@@ -1,16 +1,34 @@
 //! The changes that an import makes to a dump of MySQL or MariaDB: they concern accounts, replication, and names that
 //! this server does not know.
+//!
+//! [`qualifiers`] removes the name of the dump's database. [`table`] remembers the columns of the last table, so that
+//! [`values`] can replace the values in its rows that belong to the other server.
+
+mod qualifiers;
+mod table;
+#[cfg(test)]
+mod tests;
+mod values;
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 
+use self::qualifiers::Qualifiers;
+use self::table::Table;
+use self::values::{END_IN_2038, END_IN_2106, ServerTraits, ValueRewriter};
 use super::lexer::{Dialect, TokenKind};
 use super::script::count_lines;
 use super::statement::{HEAD_TOKENS, Statement, Token};
 use super::{Decision, Rules};
 
-/// A query for the version, and for the collations that the server knows.
-pub(crate) const INFO_QUERY: &str = "SELECT VERSION(); SHOW COLLATION";
+/// A query for the version, for whether timestamps reach 2106, and for the collations that the server knows.
+pub(crate) const INFO_QUERY: &str = "SELECT VERSION(), FROM_UNIXTIME(4294967295) IS NOT NULL; SHOW COLLATION";
+
+/// How `mysqldump` and similar programs turn off the checks of foreign keys.
+const DISABLE_FOREIGN_KEYS: &str = "SET @ OLD_FOREIGN_KEY_CHECKS = ";
+/// What MariaDB must not check either, once such a dump creates a table: a working database can have old rows that fail
+/// a `CHECK`, and tables whose rows could become too large.
+const DISABLE_OTHER_CHECKS: &str = "SET check_constraint_checks = 0, innodb_strict_mode = 0";
 
 /// Statements about accounts, replication and the other server.
 const SKIPPED_STATEMENTS: &[&str] = &[
@@ -38,6 +56,7 @@ const SKIPPED_STATEMENTS: &[&str] = &[
 pub(crate) const BAD_STRING_ERROR: &str = "Incorrect string value";
 /// The keywords that can follow the definer in a definition.
 const OBJECT_KINDS: [&str; 5] = ["EVENT", "FUNCTION", "PROCEDURE", "TRIGGER", "VIEW"];
+const SEQUENCE_FUNCTIONS: [&str; 3] = ["LASTVAL", "NEXTVAL", "SETVAL"];
 /// MySQL 8 refuses this mode, which has no effect on dumps.
 const OLD_MODE: &str = "NO_AUTO_CREATE_USER";
 /// Character sets in which a letter may contain the byte of `\`. Only the server recognizes that.
@@ -54,10 +73,18 @@ const CHARACTER_SET: &str = "utf8mb4_";
 
 pub(crate) struct Mysql {
     is_mysql_8: bool,
+    server: ServerTraits,
     collations: HashSet<String>,
     notices: BTreeSet<String>,
     /// The first line with a string that is not UTF-8.
     non_utf8_line: Option<u64>,
+    /// True from the statement that turns off foreign keys until the next table.
+    has_checks_to_disable: bool,
+    qualifiers: Qualifiers,
+    /// The table that was created last, unless it may have changed since.
+    table: Option<Table>,
+    /// Set while the rows of a statement have values to replace.
+    rewriter: Option<ValueRewriter>,
 }
 
 impl Mysql {
@@ -65,15 +92,32 @@ impl Mysql {
     pub(crate) fn new(info: &str) -> Self {
         let mut lines = info.lines();
         let version = lines.next().unwrap_or_default();
+        let is_mariadb = version.contains("MariaDB");
+        let end_time = if version.ends_with("\t1") { END_IN_2106 } else { END_IN_2038 };
         let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
         let names = lines.filter_map(|fact| fact.split('\t').next());
 
         Self {
-            is_mysql_8: !version.contains("MariaDB") && major >= Some(8),
+            is_mysql_8: !is_mariadb && major >= Some(8),
+            server: ServerTraits { is_mariadb, end_time },
             collations: names.map(str::to_owned).collect(),
             notices: BTreeSet::new(),
             non_utf8_line: None,
+            has_checks_to_disable: false,
+            qualifiers: Qualifiers::default(),
+            table: None,
+            rewriter: None,
         }
+    }
+
+    /// True for a trigger that uses a column which its table has lost. A server keeps such a trigger, but refuses to
+    /// create it.
+    fn is_broken_trigger(&mut self, statement: &Statement<'_>) -> bool {
+        let Some(notice) = self.table.as_ref().and_then(|table| table.describe_broken_trigger(statement)) else {
+            return false;
+        };
+        self.notices.insert(notice);
+        true
     }
 
     /// MariaDB lists some collations without their character set.
@@ -129,7 +173,17 @@ impl Rules for Mysql {
     const DIALECT: Dialect = Dialect::Mysql;
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        if SKIPPED_STATEMENTS.iter().any(|prefix| head.starts_with(prefix)) {
+        self.rewriter = None;
+        self.qualifiers.observe(statement, head);
+        if !table::keeps_columns(statement, head) {
+            self.table = Table::created_by(statement, head);
+        }
+
+        if SKIPPED_STATEMENTS.iter().any(|prefix| head.starts_with(prefix)) || self.is_broken_trigger(statement) {
+            return Ok(Decision::LeaveOut);
+        }
+        // The server would refuse rows for the locked table, because its sequence is not locked.
+        if head.starts_with("LOCK TABLES ") && self.table.as_ref().is_some_and(|table| table.uses_sequence) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("USE ") {
@@ -149,18 +203,42 @@ impl Rules for Mysql {
 
         let mut changes = self.replacements(statement, head);
         changes.extend(definer_or_database(statement).map(|range| (range, String::new())));
+        changes.extend(self.qualifiers.in_definition(statement, head).into_iter().map(|range| (range, String::new())));
+        self.has_checks_to_disable |= self.server.is_mariadb && head.starts_with(DISABLE_FOREIGN_KEYS);
+        if head.starts_with("CREATE TABLE ") && std::mem::take(&mut self.has_checks_to_disable) {
+            let delimiter = String::from_utf8_lossy(&statement.lexer.delimiter);
+            changes.push((0..0, format!("{DISABLE_OTHER_CHECKS}{delimiter} ")));
+        }
         if changes.is_empty() {
             return Ok(Decision::Keep);
         }
 
         changes.sort_by_key(|(range, _)| range.start);
+        changes.dedup_by_key(|(range, _)| range.start);
         Ok(Decision::Replace(statement.replace(&changes)))
     }
 
-    fn observe_data(&mut self, statement: &Statement<'_>) {
+    fn decide_data(&mut self, statement: &Statement<'_>) -> Decision {
         if self.non_utf8_line.is_none() && str::from_utf8(statement.text).is_err() {
             self.non_utf8_line = non_utf8_line(statement);
         }
+
+        let unqualified = self.qualifiers.in_data(statement).map(|range| statement.replace(&[(range, String::new())]));
+        let statement = Statement { text: unqualified.as_deref().unwrap_or(statement.text), ..*statement };
+
+        self.rewriter = self.table.as_ref().and_then(|table| ValueRewriter::new(&statement, table, self.server));
+        match &mut self.rewriter {
+            Some(rewriter) => Decision::Replace(rewriter.rewrite(statement.text)),
+            None => unqualified.map_or(Decision::Keep, Decision::Replace),
+        }
+    }
+
+    fn decide_more(&mut self, text: &[u8]) -> Decision {
+        self.rewriter.as_mut().map_or(Decision::Keep, |rewriter| Decision::Replace(rewriter.rewrite(text)))
+    }
+
+    fn observe_comment(&mut self, text: &str) {
+        self.qualifiers.observe_comment(text);
     }
 
     fn decide_command(&self, line: &str) -> Result<Decision, String> {
@@ -205,6 +283,11 @@ fn definer_or_database(statement: &Statement<'_>) -> Option<Range<usize>> {
 
     let range = tokens[definer].range.start..tokens.get(last)?.range.end;
     (is_definition && is_before_object).then_some(range)
+}
+
+/// A token as a name that can be compared: in capitals, and without its quotes.
+fn plain_name(statement: &Statement<'_>, token: &Token) -> String {
+    statement.word(token).trim_matches('`').to_uppercase()
 }
 
 /// The line of the first string that is not UTF-8, apart from strings that are marked as `_binary`.

@@ -1,6 +1,8 @@
 //! MariaDB.
 
-use std::io;
+mod upgrade;
+
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,7 +11,7 @@ use common::manifest::service::ADMINISTRATOR;
 use super::{ServerKind, ServerSettings, input, run};
 use crate::runtimes::Language;
 
-/// Runs in the newest version, which can read the data of older versions.
+/// Runs in the newest version, and upgrades the data of an older version first.
 pub(super) const MARIADB: ServerKind = ServerKind {
     runtime: "paasmaker.server.mariadb",
     programs: Language {
@@ -37,6 +39,11 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         init.arg("--auth-root-authentication-method=socket");
         run(init.arg(format!("--datadir={}", data.display())))
     })?;
+
+    if let Err(error) = upgrade::run_if_needed(&program, &data) {
+        // Most tables work without the upgrade, and the next start tries again.
+        writeln!(io::stderr(), "warning: could not upgrade the data, so versioned tables may seem empty: {error}")?;
+    }
 
     // The server runs these statements at each start, before it accepts connections.
     let account = format!(

@@ -225,6 +225,8 @@ impl TableSwap<'_> {
             definitions::stash_and_drop(connection, live, moved, &keys).await?;
             let keys = definitions::foreign_keys(connection, replaced, [from, live]).await?;
             definitions::stash_and_drop(connection, replaced, self.replaced_definitions(), &keys).await?;
+            let defaults = definitions::column_defaults(connection, live, from).await?;
+            definitions::stash_and_drop(connection, live, moved, &defaults).await?;
 
             self.activate(connection, moved).await?;
             let drop = format!("DROP TABLE `{replaced}`.{MOVED_DEFINITIONS_TABLE}");

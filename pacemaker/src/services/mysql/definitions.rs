@@ -1,9 +1,10 @@
 //! Definitions that cannot move to another database together with tables: triggers, views, procedures, functions,
-//! events, and foreign keys between databases.
+//! events, foreign keys between databases, and the defaults of columns that use a sequence.
 //!
 //! A swap writes the statements that create them into a table, drops them, moves the tables, and creates them again.
 //! They keep their definers, so no account gets new rights.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use mysql_async::prelude::Queryable as _;
@@ -29,6 +30,11 @@ const FOREIGN_KEY: &str = "FOREIGN KEY";
 const FOREIGN_KEYS: &str = "\
     SELECT DISTINCT constraint_name, table_name, referenced_table_schema FROM information_schema.key_column_usage \
     WHERE table_schema = ? AND referenced_table_schema IN (?, ?)";
+
+const COLUMN_DEFAULTS_KIND: &str = "COLUMN DEFAULTS";
+/// A query for the defaults that contain some text, and are not strings.
+const COLUMN_DEFAULTS: &str = "SELECT table_name, column_name, column_default FROM information_schema.columns \
+    WHERE table_schema = ? AND LOCATE(?, column_default) > 0 AND LEFT(column_default, 1) <> ''''";
 
 /// A table with definitions. It must be in a database that applications cannot write to, because its statements run
 /// with an administrator's rights.
@@ -68,7 +74,7 @@ impl Definition {
     fn drop(&self) -> String {
         let Self { kind, name, table, .. } = self;
         match kind.as_str() {
-            DEFAULTS_KIND => "DO 0".to_owned(),
+            DEFAULTS_KIND | COLUMN_DEFAULTS_KIND => "DO 0".to_owned(),
             FOREIGN_KEY => {
                 let table = quoted(table);
                 let name = quoted(name);
@@ -249,6 +255,38 @@ pub(super) async fn foreign_keys(
     }
 
     Ok(keys)
+}
+
+/// The defaults of a database's columns that use a sequence of `origin`, changed to use the database's own sequence. A
+/// moved table still names the database in which it was created.
+pub(super) async fn column_defaults(
+    connection: &mut Conn,
+    database: &str,
+    origin: &str,
+) -> io::Result<Vec<Definition>> {
+    use_database(connection, database).await?;
+    // The end of `nextval`, `lastval` and `setval`.
+    let call = format!("val(`{origin}`.");
+    let rows: Vec<(String, String, String)> =
+        connection.exec(COLUMN_DEFAULTS, (database, &call)).await.map_err(io_error)?;
+
+    let mut changes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (table, column, default) in rows {
+        let change = format!("ALTER COLUMN {} SET DEFAULT ({})", quoted(&column), default.replace(&call, "val("));
+        changes.entry(table).or_default().push(change);
+    }
+
+    let definitions = changes.into_iter().map(|(table, changes)| Definition {
+        kind: COLUMN_DEFAULTS_KIND.to_owned(),
+        statement: format!(
+            "SET STATEMENT system_versioning_alter_history = KEEP FOR ALTER TABLE {} {}",
+            quoted(&table),
+            changes.join(", ")
+        ),
+        table,
+        ..Definition::default()
+    });
+    Ok(definitions.collect())
 }
 
 pub(super) fn quoted(name: &str) -> String {

@@ -46,6 +46,8 @@ const DUMP_FIRST_LINES: [&str; 7] = [
     "/*!40",
     "SET @paasmaker_mode = ",
 ];
+/// The beginnings of the lines with which other scripts start from an empty database.
+const NEW_DATABASE_LINES: [&str; 4] = ["DROP DATABASE ", "DROP SCHEMA ", "CREATE DATABASE ", "CREATE SCHEMA "];
 
 /// Arguments of `pm service import`.
 #[derive(Debug, Args)]
@@ -198,8 +200,12 @@ fn is_dump(head: &[u8]) -> bool {
     let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
-    DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix))
-        && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
+    let has_header = DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix));
+    let has_new_database = text.to_ascii_uppercase().lines().any(|line| {
+        NEW_DATABASE_LINES.iter().any(|prefix| line.starts_with(prefix)) && !line.contains("IF NOT EXISTS")
+    });
+
+    (has_header || has_new_database) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.
@@ -260,11 +266,14 @@ mod tests {
         let plain = "/*!40101 SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT */;\n\
                      CREATE TABLE `a` (\n  `b` int\n);\n";
 
-        for dump in [dump.as_bytes(), &windows, plain.as_bytes()] {
+        let script = "-- The shop\nDROP SCHEMA IF EXISTS shop;\nCREATE SCHEMA shop;\nCREATE TABLE a (b int);\n";
+
+        for dump in [dump.as_bytes(), &windows, plain.as_bytes(), script.as_bytes()] {
             assert!(is_dump(dump));
         }
         assert!(!is_dump(rows.as_bytes()));
         assert!(!is_dump(b"DELETE FROM notes;\n"));
+        assert!(!is_dump(b"CREATE DATABASE IF NOT EXISTS shop;\nCREATE TABLE IF NOT EXISTS a (b int);\n"));
         assert!(!is_dump(b""));
     }
 }
