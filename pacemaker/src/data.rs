@@ -30,6 +30,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::api::backups::BackupReport;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::ExportedData;
@@ -287,25 +288,33 @@ impl BackupRunner {
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let size = transfer.size().await?;
 
+        let export = transfer.export().await?;
         let mut bytes = match transfer.copies() {
             ExportedData::Nothing => stream::empty().boxed(),
-            ExportedData::Beginning | ExportedData::All => compress(transfer.export(None).await?),
+            ExportedData::Beginning | ExportedData::All => compress(export.content),
         };
-        let (consistency_sender, mut consistency) = oneshot::channel();
+        let (report_sender, mut report) = oneshot::channel();
         if transfer.has_client() {
             let client = self.backup_client(attempt, &transfer).await?;
-            // Only the backup client of a directory reports on consistency.
             let on_end = |line: &str| {
                 // Sending fails only if this attempt has already ended.
-                consistency_sender.send(serde_json::from_str(line).ok()).unwrap_or_default();
+                report_sender.send(BackupReport::parse(line)).unwrap_or_default();
             };
             bytes = bytes.chain(output(client, on_end)).boxed();
         }
 
         let mut stored = self.store(due, bytes).await?;
+        let BackupReport { consistency, mut warnings } = report.try_recv().unwrap_or_default();
+        warnings.extend(export.warning);
+        for warning in &warnings {
+            self.log(due, &format!("warning: {}", warning.message)).await;
+        }
+        if !self.supports(Feature::BackupWarnings) {
+            warnings.clear();
+        }
+
         stored.restored_size = size.or(stored.restored_size);
-        let consistency = consistency.try_recv().unwrap_or_default();
-        stored.reading = Some(BackupReadInfo { began: started, consistency, warnings: Vec::new() });
+        stored.reading = Some(BackupReadInfo { began: started, consistency, warnings });
         Ok(stored)
     }
 }

@@ -36,6 +36,7 @@ use common::application::ServiceSpec;
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
 use common::manifest::service::runs_in_image;
+use common::protocol::ProtocolVersion;
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
@@ -55,7 +56,7 @@ pub(crate) use self::mongodb::SHELL as MONGODB_SHELL;
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
 pub(crate) use self::servers::password;
-pub(crate) use self::transfer::{Content, ImportTarget, Transfer};
+pub(crate) use self::transfer::{Content, Export, ImportTarget, Transfer};
 
 /// All providers.
 const PROVIDERS: &[&dyn Provider] = &[
@@ -179,9 +180,14 @@ trait Provider: Sync {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only PostgreSQL and MySQL report their activity"))
     }
 
-    /// Reads what the provider copies, from the live data or from other data next to it.
-    async fn export(&self, _: ServiceRequest, _: Option<SideDatabase>) -> io::Result<Content> {
-        Ok(stream::empty().boxed())
+    /// Reads what the provider copies of the live data, in a form that pacemakers of this protocol version can import.
+    async fn export(&self, _: ServiceRequest, _: ProtocolVersion) -> io::Result<Export> {
+        Ok(Export { content: stream::empty().boxed(), warning: None })
+    }
+
+    /// Reads the data that a swap has kept under this number, if the provider copies everything.
+    fn export_replaced(&self, _: ServiceRequest, _: u64) -> Content {
+        stream::empty().boxed()
     }
 
     /// Imports an export, if the provider copies everything.

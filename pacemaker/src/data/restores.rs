@@ -79,7 +79,7 @@ impl BackupRunner {
 
         // The replaced keys of a Redis are stored as a backup. In the Redis, they would take up memory for a week, and
         // the application could delete them.
-        let replaced = transfer.export(Some(SideDatabase::Kept(keep))).await?;
+        let replaced = transfer.export_replaced(keep);
         match self.store(due, compress(replaced)).await {
             Ok(stored) => Ok(Some(stored)),
             Err(error) => {

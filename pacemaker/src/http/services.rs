@@ -185,10 +185,10 @@ async fn export(
     let access = RecordTransfer { application, service: service.clone(), is_import: false };
     record_access(&api, &caller, access).await?;
 
-    let content =
-        transfer.export(None).await.map_err(|error| copy_failed(&service, &error))?.inspect_err(move |error| {
-            tracing::warn!(%application, %service, %error, "an export was interrupted");
-        });
+    let export = transfer.export().await.map_err(|error| copy_failed(&service, &error))?;
+    let content = export.content.inspect_err(move |error| {
+        tracing::warn!(%application, %service, %error, "an export was interrupted");
+    });
     Ok(Body::from_stream(content).into_response())
 }
 

@@ -10,6 +10,7 @@ use std::io;
 use async_trait::async_trait;
 use common::api::standby::DatabaseActivity;
 use common::manifest::service;
+use common::protocol::ProtocolVersion;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use mysql_async::prelude::Queryable as _;
@@ -17,7 +18,7 @@ use mysql_async::{Conn, OptsBuilder};
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
-use super::transfer::Content;
+use super::transfer::Export;
 use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, await_greeting};
 
 /// The server's error code for a `KILL` of a session that has already ended.
@@ -133,12 +134,12 @@ impl Provider for Mysql {
         beside::discard(&request, data).await
     }
 
-    async fn export(&self, request: ServiceRequest, _: Option<SideDatabase>) -> io::Result<Content> {
+    async fn export(&self, request: ServiceRequest, _: ProtocolVersion) -> io::Result<Export> {
         let Account { name, .. } = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
         let dump = routines::read(&mut connection, &name).await?;
         connection.disconnect().await.map_err(io_error)?;
-        Ok(stream::once(ready(Ok(dump.into()))).boxed())
+        Ok(Export { content: stream::once(ready(Ok(dump.into()))).boxed(), warning: None })
     }
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {

@@ -2,6 +2,9 @@
 //! server that no other application uses.
 
 mod beside;
+mod export;
+mod functions;
+mod rdb;
 mod transfer;
 mod wire;
 
@@ -9,13 +12,14 @@ use std::io::{self, BufReader};
 
 use async_trait::async_trait;
 use common::manifest::service;
+use common::protocol::ProtocolVersion;
 use pacemaker_raft::thread::spawn_blocking;
 use serde_json::{Map, Value, json};
 
 use self::wire::RespClient;
 use super::account::{Account, object};
 use super::beside::{SideDatabase, Swap};
-use super::transfer::{Content, ImportTarget, spawn_reader, spawn_writer};
+use super::transfer::{Content, Export, ImportTarget, spawn_reader, spawn_writer};
 use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest};
 
 pub(super) struct Redis;
@@ -76,15 +80,15 @@ impl Provider for Redis {
         .await
     }
 
-    async fn export(&self, request: ServiceRequest, data: Option<SideDatabase>) -> io::Result<Content> {
-        Ok(spawn_writer(move |out| {
+    async fn export(&self, request: ServiceRequest, protocol: ProtocolVersion) -> io::Result<Export> {
+        export::export(request, protocol).await
+    }
+
+    fn export_replaced(&self, request: ServiceRequest, number: u64) -> Content {
+        spawn_writer(move |out| {
             let account = Account::for_request(&request)?;
-            let (prefix, hidden_prefix) = match data {
-                Some(data) => (format!("{}:", beside::name(&account, data)), None),
-                None => (prefix(&request)?, Some(beside::prefix(&account))),
-            };
-            transfer::export(&mut open_client(&request)?, &prefix, hidden_prefix.as_deref(), out)
-        }))
+            beside::export(&mut open_client(&request)?, &account, SideDatabase::Kept(number), out)
+        })
     }
 
     async fn swap(&self, request: ServiceRequest, swap: Swap) -> Result<Option<u64>, ServiceError> {
@@ -109,10 +113,14 @@ impl Provider for Redis {
 
             let imported = match target {
                 ImportTarget::Loaded(number) | ImportTarget::Uploaded(number) => {
-                    let account = Account::for_request(&request)?;
-                    beside::load(&mut client, &account, number, &mut input)
+                    beside::load(&mut client, &request, number, &mut input)
                 }
-                ImportTarget::Live => transfer::import(&mut client, &prefix, &mut input),
+                ImportTarget::Live => {
+                    transfer::import(&mut client, &prefix, &mut input).and_then(|payload| match payload {
+                        Some(payload) if request.is_managed => functions::add(&mut client, &payload),
+                        _ => Ok(()),
+                    })
+                }
             };
             if imported.is_err() {
                 // If the input were not read to its end, the sender would not receive the error. The import's

@@ -6,8 +6,10 @@
 use std::io::{self, BufWriter, Read, Write as _};
 
 use bytes::Bytes;
+use common::api::backups::BackupWarning;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{self, ExportedData, FILESYSTEM};
+use common::protocol::ProtocolVersion;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -28,6 +30,13 @@ const PIPE_BYTES: usize = 256 * 1024;
 pub(crate) type Content = BoxStream<'static, io::Result<Bytes>>;
 /// Where a thread writes an export.
 pub(super) type Output = BufWriter<SyncIoBridge<DuplexStream>>;
+
+/// What a provider copies of the live data.
+pub(crate) struct Export {
+    pub(crate) content: Content,
+    /// How the content differs from the data.
+    pub(crate) warning: Option<BackupWarning>,
+}
 
 /// Where an import goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +60,7 @@ pub(crate) struct DatabaseAddress {
 pub(crate) struct Transfer {
     provider: &'static dyn Provider,
     request: ServiceRequest,
+    protocol: ProtocolVersion,
 }
 
 impl Transfer {
@@ -73,7 +83,7 @@ impl Transfer {
 
         let request = request_for(&application, &service, context)?;
         let provider = provider(&request)?;
-        Ok(Self { provider, request })
+        Ok(Self { provider, request, protocol: context.read(State::protocol) })
     }
 
     /// The kind of data that the provider exports.
@@ -137,9 +147,14 @@ impl Transfer {
         WalReader::open(&self.request).await
     }
 
-    /// Reads the live data, or other data next to it.
-    pub(crate) async fn export(&self, data: Option<SideDatabase>) -> io::Result<Content> {
-        self.provider.export(self.request.clone(), data).await
+    /// Reads the live data.
+    pub(crate) async fn export(&self) -> io::Result<Export> {
+        self.provider.export(self.request.clone(), self.protocol).await
+    }
+
+    /// Reads the data that a swap has kept under this number.
+    pub(crate) fn export_replaced(&self, number: u64) -> Content {
+        self.provider.export_replaced(self.request.clone(), number)
     }
 
     pub(crate) async fn import(&self, content: Content, target: ImportTarget) -> io::Result<()> {

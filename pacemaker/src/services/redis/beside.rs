@@ -1,15 +1,15 @@
-//! Redis: a restore loads keys under other names. Then a single script renames them and the live keys, so that clients
-//! never see a half-finished swap.
+//! Redis: a restore loads keys under other names. Then a single transaction renames them and the live keys, and
+//! exchanges the functions, so that clients never see a half-finished swap.
 //!
 //! A key with the name of each set of keys shows that the set is complete.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Write};
 
-use super::transfer;
 use super::wire::RespClient;
-use crate::services::ServiceError;
+use super::{functions, transfer};
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
+use crate::services::{ServiceError, ServiceRequest};
 
 /// Renames keys in each database. A key may expire before its turn.
 const SWAP_SCRIPT: &[u8] = br"
@@ -44,7 +44,13 @@ pub(super) fn name(account: &Account, data: SideDatabase) -> String {
 }
 
 /// Loads keys next to the live ones, unless they are already live.
-pub(super) fn load(client: &mut RespClient, account: &Account, number: u64, input: impl BufRead) -> io::Result<()> {
+pub(super) fn load(
+    client: &mut RespClient,
+    request: &ServiceRequest,
+    number: u64,
+    input: impl BufRead,
+) -> io::Result<()> {
+    let account = &Account::for_request(request)?;
     if client.has(&name(account, SideDatabase::Kept(number)))? {
         return Ok(());
     }
@@ -52,13 +58,18 @@ pub(super) fn load(client: &mut RespClient, account: &Account, number: u64, inpu
     discard(client, account, SideDatabase::Loaded(number))?;
     let loaded = name(account, SideDatabase::Loaded(number));
     let flushes = client.flushes()?;
-    transfer::import(client, &format!("{loaded}:"), input)?;
+    let payload = transfer::import(client, &format!("{loaded}:"), input)?;
     if client.flushes()? != flushes {
         let reason = "the Redis server was emptied while keys were being loaded";
         return Err(io::Error::other(reason));
     }
 
     client.execute(&[b"SELECT", b"0"])?;
+    if request.is_managed
+        && let Some(payload) = payload
+    {
+        client.execute(&[b"SET", functions::key(&loaded).as_bytes(), &payload])?;
+    }
     client.execute(&[b"SET", loaded.as_bytes(), b"1"])
 }
 
@@ -79,11 +90,34 @@ pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swa
     let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
     let args: Vec<&[u8]> = [SWAP_SCRIPT, b"0"].into_iter().chain(args).chain(databases).collect();
-    client.execute(&[&[&b"EVAL"[..]], &args[..]].concat()).map_err(|error| match ServiceError::from(error) {
+    let mut commands: Vec<Vec<&[u8]>> = vec![[&[&b"EVAL"[..]], &args[..]].concat()];
+
+    let incoming = functions::waiting(client, &from)?;
+    let outgoing = if incoming.is_some() { functions::dump(client)? } else { None };
+    let [incoming_key, outgoing_key] = [&from, &replaced].map(|set| functions::key(set));
+    if let (Some(incoming), Some(outgoing)) = (&incoming, &outgoing) {
+        commands.push(vec![b"SET", outgoing_key.as_bytes(), outgoing]);
+        commands.push(vec![functions::COMMAND, b"RESTORE", incoming, b"FLUSH"]);
+        commands.push(vec![b"DEL", incoming_key.as_bytes()]);
+    }
+
+    client.transaction(&commands).map_err(|error| match ServiceError::from(error) {
         // The server itself has refused.
         refusal @ ServiceError::RedisReply(_) => refusal.into(),
         error => ServiceError::Interrupted(error.to_string()).into(),
     })
+}
+
+/// Exports keys next to the live ones, with their functions.
+pub(super) fn export(
+    client: &mut RespClient,
+    account: &Account,
+    data: SideDatabase,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    let set = name(account, data);
+    transfer::export(client, &format!("{set}:"), None, out)?;
+    functions::waiting(client, &set)?.map_or(Ok(()), |payload| functions::write(out, &payload))
 }
 
 /// Deletes keys next to the live ones.

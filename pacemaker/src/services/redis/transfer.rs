@@ -2,7 +2,7 @@
 //! reads.
 //!
 //! ```text
-//! SELECT 0   RESTORE key expiry value REPLACE ABSTTL   RESTORE …
+//! SELECT 0   RESTORE key expiry value REPLACE ABSTTL   RESTORE …   FUNCTION RESTORE functions REPLACE
 //! ```
 //! Transfers use the administrator's account, because applications may not list keys on a shared server, nor use
 //! `RESTORE`. An export leaves out the prefix of the application's keys, so it can be imported with any other prefix,
@@ -13,21 +13,20 @@ use std::io::{self, BufRead, BufReader, Write};
 use common::size::ByteSize;
 use flate2::bufread::MultiGzDecoder;
 
-use super::wire::{RespClient, copy_bulk, read_bulk, read_length, write_bulk, write_command};
+use super::functions;
+use super::wire::{RespClient, VALUE_MAX_BYTES, copy_bulk, read_bulk, read_length, write_bulk, write_command};
 
 /// Values that are requested at once: the server keeps them in memory until they are read.
 const VALUE_BATCH: usize = 16;
 /// Commands that are sent before their answers are read.
 const COMMAND_BATCH: usize = 64;
-/// The longest value that servers accept by default.
-const VALUE_MAX_BYTES: u64 = 512 << 20;
 /// The longest key, and the longest name of a command.
 const KEY_MAX_BYTES: u64 = 1 << 20;
 const NAME_MAX_BYTES: u64 = 32;
 /// The beginnings of gzip files, and of servers' snapshots.
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const SNAPSHOT_MAGICS: [&[u8]; 2] = [b"REDIS0", b"VALKEY"];
-/// The command that creates a key in one step; exports contain no other command that writes.
+/// The command that creates a key in one step; exports contain no other command that writes keys.
 const RESTORE_COMMAND: &[u8] = b"RESTORE";
 /// Other commands in servers' append-only files whose next word is the key.
 const WRITE_COMMANDS: [&[u8]; 13] = [
@@ -125,8 +124,8 @@ pub(super) fn empty(client: &mut RespClient, prefix: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Imports an export, which may be compressed. Its keys replace those with the same names.
-pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufRead) -> io::Result<()> {
+/// Imports an export, which may be compressed. Its keys replace those with the same names. Returns its functions.
+pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut input: Box<dyn BufRead> = if input.fill_buf()?.starts_with(GZIP_MAGIC) {
         Box::new(BufReader::new(MultiGzDecoder::new(input)))
     } else {
@@ -134,7 +133,7 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufR
     };
     check_header(input.fill_buf()?)?;
 
-    let mut import = Import { client, prefix, key: None, pending_reply_count: 0 };
+    let mut import = Import { client, prefix, key: None, pending_reply_count: 0, functions: None };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
             // If the server has closed the connection, its answer says why.
@@ -142,7 +141,8 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufR
             return Err(error);
         }
     }
-    import.drain_replies()
+    import.drain_replies()?;
+    Ok(import.functions)
 }
 
 fn check_header(header: &[u8]) -> io::Result<()> {
@@ -167,6 +167,7 @@ struct Import<'a> {
     key: Option<Vec<u8>>,
     /// The number of commands whose replies have not been read yet.
     pending_reply_count: usize,
+    functions: Option<Vec<u8>>,
 }
 
 impl Import<'_> {
@@ -179,6 +180,10 @@ impl Import<'_> {
             b"SELECT" => {
                 self.key = None;
                 false
+            }
+            functions::COMMAND => {
+                self.functions = Some(functions::read(input, count)?);
+                return Ok(());
             }
             b"XGROUP" => {
                 first_words.push(read_bulk(input, NAME_MAX_BYTES)?);

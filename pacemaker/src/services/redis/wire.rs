@@ -3,16 +3,21 @@
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::time::{Duration, Instant};
 
 use crate::services::{CONNECT_LIMIT, ServiceError, TIMEOUT};
 use pacemaker_core::records::services::Offer;
 
 /// The longest line: the text of an error. All other lines contain a number.
 const LINE_MAX_BYTES: u64 = 64 * 1024;
+/// The longest value that servers accept by default.
+pub(super) const VALUE_MAX_BYTES: u64 = 512 << 20;
 /// The longest key. Servers accept longer keys, but nobody uses them.
 const KEY_MAX_BYTES: u64 = 1 << 20;
 /// Keys that are requested from a server at once.
 const SCAN_COUNT: &[u8] = b"1000";
+/// How long a server may take to write a snapshot. It first waits for any rewrite of its log.
+const SNAPSHOT_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// A connection for a thread that may block.
 pub(super) struct RespClient {
@@ -57,6 +62,40 @@ impl RespClient {
     pub(super) fn execute(&mut self, args: &[&[u8]]) -> io::Result<()> {
         self.send(args)?;
         self.drain_replies(1)
+    }
+
+    /// Runs commands with no other client's in between. Fails if one of them does.
+    pub(super) fn transaction(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {
+        self.send(&[b"MULTI"])?;
+        commands.iter().try_for_each(|command| self.send(command))?;
+        self.send(&[b"EXEC"])?;
+        self.drain_replies(commands.len() + 2)
+    }
+
+    /// Sends one command, and returns the string that it answers, if any.
+    pub(super) fn value(&mut self, args: &[&[u8]]) -> io::Result<Option<Vec<u8>>> {
+        self.send(args)?;
+        self.writer.flush()?;
+        self.length(b'$')?.map(|length| read_content(&mut self.reader, length, VALUE_MAX_BYTES)).transpose()
+    }
+
+    /// Asks for a snapshot, as a replica that wants no later changes, and returns its bytes.
+    pub(super) fn into_snapshot(mut self) -> io::Result<io::Take<BufReader<TcpStream>>> {
+        self.execute(&[b"REPLCONF", b"rdb-only", b"1"])?;
+        self.send(&[b"SYNC"])?;
+        self.writer.flush()?;
+
+        // Until the snapshot is complete, the server sends an empty line every second.
+        let started = Instant::now();
+        while self.reader.fill_buf()?.starts_with(b"\n") {
+            self.reader.consume(1);
+            if started.elapsed() > SNAPSHOT_LIMIT {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+
+        let length = self.length(b'$')?.ok_or_else(protocol_error)?;
+        Ok(self.reader.take(length))
     }
 
     /// One section of the server's `INFO`.
@@ -197,6 +236,11 @@ pub(super) fn copy_bulk(from: &mut impl BufRead, length: u64, to: &mut impl Writ
 /// Reads a short string.
 pub(super) fn read_bulk(from: &mut impl BufRead, limit: u64) -> io::Result<Vec<u8>> {
     let length = read_length(from, b'$')?.unwrap_or_default();
+    read_content(from, length, limit)
+}
+
+/// Reads a string whose length has been read.
+fn read_content(from: &mut impl BufRead, length: u64, limit: u64) -> io::Result<Vec<u8>> {
     if length > limit {
         let reason = format!("it has a name of {length} bytes, but at most {limit} are allowed");
         return Err(io::Error::other(reason));
