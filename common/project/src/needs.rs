@@ -19,6 +19,7 @@ mod letter_case;
 mod migrations;
 mod port;
 mod rails;
+pub(crate) mod slow_visitors;
 mod values;
 mod variables;
 
@@ -64,6 +65,8 @@ pub struct ExistingApplication {
     pub volumes: BTreeSet<String>,
     /// True if its cluster does not support `keep_warm` yet.
     pub must_keep_warm: bool,
+    /// True if its cluster does not support `buffer_uploads` yet.
+    pub must_stream_uploads: bool,
 }
 
 impl ExistingApplication {

@@ -7,7 +7,7 @@ use crate::languages::static_site::{self, SITES};
 use crate::languages::{
     deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
 };
-use crate::needs::{self, background, keep};
+use crate::needs::{self, background, keep, slow_visitors};
 use crate::plan::draft::{self, Draft, check_names, cron};
 use crate::plan::rules::Rule;
 use crate::platforms::{app_json, apt, declarations, divio, dotcloud, procfile, thirty_loops};
@@ -98,6 +98,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
 
     cron::finalize(source, &mut draft);
     background::conclude(source, &mut draft);
+    slow_visitors::conclude(&source.building(file, stage), &mut draft);
     Ok(draft.finish())
 }
 

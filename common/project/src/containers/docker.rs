@@ -197,6 +197,11 @@ pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
     absolute_path(Path::new("/").join(path).to_str()?)
 }
 
+/// The arguments of the instruction with this name that counts for the image, such as its `CMD`.
+pub(crate) fn last_arguments(source: &Source<'_>, name: &str) -> Option<String> {
+    inherited_arguments(&built_text(source), None, name).pop()
+}
+
 /// The values of the variables that the image's last stage sets.
 pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
     last_stage(&built_text(source))

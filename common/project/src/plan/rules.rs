@@ -92,6 +92,8 @@ pub(crate) enum Rule {
     CronLimits,
     /// The previous release does not stay warm if a type that gets requests also runs a scheduler or a queue.
     BackgroundWork,
+    /// Gunicorn gets threads, and the router buffers uploads for servers that tie a worker to each request.
+    SlowVisitors,
     /// Frameworks keep their caches between builds, and packages without a lock file are reused for a day.
     ReuseBuilds,
 }
@@ -136,7 +138,11 @@ impl Rule {
             | Self::OwnAddresses
             | Self::Postinstall
             | Self::VersionVariables => Generation::Third,
-            Self::ImportInWorkers | Self::CronLimits | Self::BackgroundWork | Self::ReuseBuilds => Generation::Fourth,
+            Self::ImportInWorkers
+            | Self::CronLimits
+            | Self::BackgroundWork
+            | Self::SlowVisitors
+            | Self::ReuseBuilds => Generation::Fourth,
         }
     }
 }

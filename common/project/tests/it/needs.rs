@@ -11,6 +11,7 @@ mod own_setup;
 mod platforms;
 mod results;
 mod reuse;
+mod slow_visitors;
 mod workspaces;
 
 use common::manifest;

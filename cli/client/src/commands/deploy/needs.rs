@@ -51,6 +51,7 @@ pub(super) async fn fetch_existing(
     let mut existing = ExistingApplication {
         kept: view.filter(has_run).map(|view| view.keep.clone()),
         must_keep_warm: !connection.supports(Feature::OptionalWarmth, action).await?,
+        must_stream_uploads: !connection.supports(Feature::BufferedUploads, action).await?,
         ..ExistingApplication::default()
     };
     if let Some(workspace) = workspace {

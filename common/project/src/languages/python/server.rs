@@ -15,6 +15,10 @@ const APPLICATION_MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py
 const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 /// Packages whose applications are not the project's.
 const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
+/// The file that Gunicorn reads without being told to.
+const GUNICORN_CONFIG: &str = "gunicorn.conf.py";
+/// Enough that a few slow pages do not stop a site, and few enough for the connections of a small database.
+pub(crate) const GUNICORN_THREADS: u32 = 8;
 
 /// The command that serves an application.
 pub(crate) struct WebServer {
@@ -121,11 +125,25 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
 /// Gunicorn listens before its workers have imported the application, so a broken release would look healthy. With
 /// `--preload`, the import comes first, but threads that it starts stay in the master process, which gets no requests.
 fn gunicorn(source: &Source<'_>, arguments: &str) -> String {
-    if source.follows(Rule::ImportInWorkers) {
-        format!("{IMPORT_CHECK} {arguments} && exec gunicorn --bind 0.0.0.0:$PORT {arguments}")
-    } else {
-        format!("gunicorn --preload --bind 0.0.0.0:$PORT {arguments}")
+    if !source.follows(Rule::ImportInWorkers) {
+        return format!("gunicorn --preload --bind 0.0.0.0:$PORT {arguments}");
     }
+
+    let mut server = format!("exec gunicorn --bind 0.0.0.0:$PORT {arguments}");
+    if source.follows(Rule::SlowVisitors) && !configures_workers(source) {
+        server = format!("{} {server}", threads_option());
+    }
+    format!("{IMPORT_CHECK} {arguments} && {server}")
+}
+
+/// The assignment that gives Gunicorn its threads. The user's own options come later, so they take precedence.
+pub(crate) fn threads_option() -> String {
+    format!("GUNICORN_CMD_ARGS=\"--threads={GUNICORN_THREADS} $GUNICORN_CMD_ARGS\"")
+}
+
+/// True if the project has chosen Gunicorn's kind of worker, or its threads. Our option would override that choice.
+fn configures_workers(source: &Source<'_>) -> bool {
+    source.text(GUNICORN_CONFIG).is_some_and(|text| pattern!(r"(?m)^\s*(?:threads|worker_class)\b").is_match(&text))
 }
 
 /// The application as Flask's command line takes it.

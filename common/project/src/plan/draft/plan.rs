@@ -96,7 +96,7 @@ impl Process {
                     return format!("`{name}` runs the server that the build has made");
                 }
                 if text.starts_with(IMPORT_CHECK)
-                    && let Some((_, server)) = text.split_once(" && exec ")
+                    && let Some((_, server)) = text.split_once(" exec ")
                 {
                     return format!("`{name}` runs `{server}`");
                 }
