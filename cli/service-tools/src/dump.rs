@@ -263,7 +263,7 @@ impl ImportProgress {
 #[cfg(test)]
 mod tests {
     use super::mysql::Mysql;
-    use super::postgres::Postgres;
+    use super::postgres::{Author, Postgres};
     use super::*;
 
     const MARIADB: &str =
@@ -284,7 +284,7 @@ mod tests {
 
     /// The lines that PostgreSQL gets.
     fn postgres(dump: &str) -> Vec<String> {
-        let (sql, _) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
+        let (sql, _) = import(Postgres::new(POSTGRES, Author::Unknown), dump).unwrap();
         assert_eq!(sql.matches('\n').count(), dump.matches('\n').count(), "lines keep their numbers");
         sql.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect()
     }
@@ -298,7 +298,7 @@ mod tests {
         let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
                     ALTER TABLE b ADD CHECK (c > 0);\n";
 
-        let (sql, _) = import(SchemaOnly(&mut Postgres::new(POSTGRES, LoadPurpose::Import)), dump).unwrap();
+        let (sql, _) = import(SchemaOnly(&mut Postgres::new(POSTGRES, Author::Unknown)), dump).unwrap();
 
         assert_eq!(sql, "CREATE INDEX a ON b (c);\n\n\n\n\nALTER TABLE b ADD CHECK (c > 0);\n");
     }
@@ -316,7 +316,7 @@ mod tests {
         let body = format!("CREATE TABLE IF NOT EXISTS a (t text DEFAULT '{text}');\nDO $a${text}$a$;\n");
 
         for dump in [&rows, &copy, &body] {
-            let (sql, notices) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
+            let (sql, notices) = import(Postgres::new(POSTGRES, Author::Unknown), dump).unwrap();
             assert_eq!((&sql, notices), (dump, Vec::new()));
         }
 
@@ -407,7 +407,7 @@ mod tests {
 
     #[test]
     fn truncated_dump_is_refused() {
-        let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), dump));
+        let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES, Author::Unknown), dump));
         let mysql = |dump: &str| refused(import(Mysql::new(MARIADB), dump));
         let begin = "-- PostgreSQL database dump\n";
         let end = "-- PostgreSQL database dump complete\n";
@@ -433,10 +433,10 @@ mod tests {
     fn a_dump_of_several_databases_is_refused() {
         let postgres =
             "CREATE ROLE a;\n\\connect template1\nSET lock_timeout = 0;\n\\connect shop\nCREATE TABLE a ();\n";
-        assert_eq!(refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), postgres)), "accepted");
+        assert_eq!(refused(import(Postgres::new(POSTGRES, Author::Unknown), postgres)), "accepted");
 
         let reason = refused(import(
-            Postgres::new(POSTGRES, LoadPurpose::Import),
+            Postgres::new(POSTGRES, Author::Unknown),
             &format!("{postgres}\\connect blog\nCREATE TABLE a ();\n"),
         ));
         assert!(reason.contains("line 7: the dump has several databases, `shop` and `blog`"), "{reason}");

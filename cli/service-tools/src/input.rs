@@ -112,7 +112,7 @@ fn is_table(text: &str) -> bool {
 }
 
 /// Returns the beginning of a file, and a reader for all of it.
-fn peek(mut file: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, Box<dyn Read + Send>)> {
+pub(super) fn peek(mut file: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, Box<dyn Read + Send>)> {
     let mut head = Vec::new();
     file.by_ref()
         .take(PEEK_BYTES)

@@ -1,4 +1,7 @@
-//! Imports a dump by letting the database's own client execute it. With PostgreSQL, this is one transaction.
+//! Imports a dump by letting the database's own client execute it. With PostgreSQL, an import is one transaction, but
+//! a restore into an empty database has many.
+
+mod report;
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -6,9 +9,11 @@ use std::thread::{self, JoinHandle};
 
 use common::api::backups::TestDepth;
 
+use self::report::RestoreReport;
 use super::{Database, print_notice};
 use crate::dump::mysql::{self, BAD_STRING_ERROR, Mysql};
-use crate::dump::postgres::{self, Postgres};
+use crate::dump::postgres::restore::{BEGIN_RESTORE, RowsFirst};
+use crate::dump::postgres::{self, Author, Postgres};
 use crate::dump::{self, CopyError, LoadPurpose, Rules, SchemaOnly};
 use crate::error::ToolError;
 use crate::failed;
@@ -35,23 +40,21 @@ const CUT_VALUE_WARNING: &str = "Warning (Code 1265)";
 
 /// Adds the data from standard input to the database.
 pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
-    load(database, "", LoadPurpose::Import)
+    load(database, "", LoadPurpose::Import).map(drop)
 }
 
 /// Replaces everything in the database with the data from standard input.
 pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
-    if !database.is_live {
-        return load(database, "", LoadPurpose::Restore);
-    }
-
-    match database.protocol {
-        "mysql" => load(database, &database.query(EMPTY_MYSQL)?.replace('\n', " "), LoadPurpose::Restore),
-        _ => load(database, EMPTY_POSTGRES, LoadPurpose::Restore),
-    }
+    let preamble = match database.protocol {
+        _ if !database.is_live => String::new(),
+        "mysql" => database.query(EMPTY_MYSQL)?.replace('\n', " "),
+        _ => EMPTY_POSTGRES.to_owned(),
+    };
+    load(database, &preamble, LoadPurpose::Restore).map(drop)
 }
 
-/// Executes the SQL from standard input, after the statements in `preamble`.
-pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) -> Result<(), ToolError> {
+/// Executes the SQL from standard input, after the statements in `preamble`. The report has only warnings.
+pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) -> Result<RestoreReport, ToolError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
@@ -59,20 +62,56 @@ pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) ->
         DumpFile::Archive(archive) => Box::new(unpack(database, archive)?),
     };
 
-    let mut program = database.command(database.kind.client.import);
     if protocol == "mysql" {
-        let rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
-        let client = Client { database, program, preamble, purpose };
-        return client.run(rules, sql);
+        let mut rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
+        let client = Client { database, program: database.command(database.kind.client.import), preamble, purpose };
+        client.run(&mut rules, sql, io::stdout())?;
+        return Ok(RestoreReport::default());
     }
 
-    let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, purpose);
-    // As arguments, these statements do not change the line numbers of the dump.
-    let begin = format!("{}{preamble}", postgres::BEGIN_IMPORT);
-    let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
-    program.args(begin).arg("--file=-");
-    let client = Client { database, program, preamble: "", purpose };
-    client.run(rules, sql)
+    let (head, sql) = input::peek(sql).map_err(|error| refused(error.to_string()))?;
+    let author = Author::of(&head);
+    let mut rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, author);
+    if purpose != LoadPurpose::Import && !database.is_live && author == Author::PgDump {
+        let client = psql(database, &BEGIN_RESTORE, purpose);
+        return restore_rows_first(client, RowsFirst::new(rules, purpose), sql);
+    }
+
+    // The preamble drops all that the application owns, which would include the functions of the import.
+    let [begin, functions @ ..] = postgres::BEGIN_IMPORT;
+    let begin = format!("{begin}; {preamble}");
+    let commands = [&[begin.as_str()][..], &functions].concat();
+    psql(database, &commands, purpose).run(&mut rules, sql, io::stdout())?;
+    Ok(RestoreReport::default())
+}
+
+/// `psql`, with the commands that precede the dump. As arguments, they do not change its line numbers.
+fn psql<'a>(database: &'a Database, commands: &[&str], purpose: LoadPurpose) -> Client<'a> {
+    let mut program = database.command(database.kind.client.import);
+    for command in [postgres::PREPARE_SESSION].iter().chain(commands) {
+        program.arg(format!("--command={command}"));
+    }
+    program.arg("--file=-");
+    Client { database, program, preamble: "", purpose }
+}
+
+/// Loads a dump into an empty PostgreSQL database. If it is incomplete, this fails, and prints a report for the leader.
+fn restore_rows_first(client: Client<'_>, mut rules: RowsFirst, sql: impl Read) -> Result<RestoreReport, ToolError> {
+    let output = client.run(&mut rules, sql, Vec::new())?;
+    let report: RestoreReport = serde_json::from_slice(&output)
+        .map_err(|error| failed(format!("could not read the server's report: {error}")))?;
+
+    if let Some(incomplete) = report.incomplete(rules.notices()) {
+        let json = serde_json::to_string(&incomplete).map_err(|error| failed(error.to_string()))?;
+        writeln!(io::stdout(), "{json}").map_err(|error| failed(format!("could not print the report: {error}")))?;
+        return Err(ToolError::new("restore the whole dump", incomplete.summary));
+    }
+
+    for warning in report.details() {
+        // A closed standard error does not stop a restore.
+        writeln!(io::stderr(), "{warning}").ok();
+    }
+    Ok(report)
 }
 
 /// A database's own client, and the statements that it executes before the dump.
@@ -84,25 +123,29 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    fn run(mut self, mut rules: impl Rules, sql: impl Read) -> Result<(), ToolError> {
+    /// Executes a dump, and returns `results` with the results of its queries written to it.
+    fn run<W>(mut self, rules: &mut impl Rules, sql: impl Read, mut results: W) -> Result<W, ToolError>
+    where
+        W: Write + Send + 'static,
+    {
         self.program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.database.spawn(&mut self.program)?;
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(input), Some(output), Some(errors)) = pipes else {
             return Err(failed("the client has no input or output"));
         };
-        let output = thread::spawn(move || forward_output(BufReader::new(output)));
+        let output = thread::spawn(move || Ok((forward_output(BufReader::new(output), &mut results)?, results)));
         let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
 
         let mut input = BufWriter::new(input);
-        let copied = self.copy(sql, &mut rules, &mut input);
+        let copied = self.copy(sql, rules, &mut input);
         if let Err(CopyError::Refused(_)) = copied {
             // At the end of its input, the client would execute an incomplete last statement.
             child.kill().map_err(|error| io_error(&error))?;
         }
         drop(input);
         let status = child.wait().map_err(|error| io_error(&error))?;
-        let warning = join_thread(output)?;
+        let (warning, results) = join_thread(output)?;
         let failure = join_thread(errors)?;
 
         if let Err(CopyError::Refused(reason)) = copied {
@@ -112,7 +155,7 @@ impl Client<'_> {
             for notice in rules.notices() {
                 print_notice(&notice);
             }
-            return Ok(());
+            return Ok(results);
         }
 
         let reason = warning.unwrap_or_else(|| failure.to_string());
@@ -135,10 +178,8 @@ impl Client<'_> {
     }
 }
 
-/// Copies the results of queries to standard output, without warnings. Returns the first warning about a string that
-/// the server changed.
-fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
-    let mut output = io::stdout().lock();
+/// Copies the results of queries, without warnings. Returns the first warning about a string that the server changed.
+fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result<Option<String>> {
     let mut line = Vec::new();
     let mut has_cut_value = false;
 

@@ -18,7 +18,7 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
         return Err(failed("a test needs an empty database: give `--database`"));
     }
 
-    import::load(database, "", LoadPurpose::Test(depth))?;
+    let report = import::load(database, "", LoadPurpose::Test(depth))?;
 
     let tables = database.query(database.kind.client.tables)?;
     let tables: Vec<&str> = tables.lines().collect();
@@ -28,7 +28,11 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
         counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
     }
 
-    print_contents(&counts)
+    let contents = describe_contents(&counts);
+    match report.describe_not_valid() {
+        Some(warning) => print_line(&format!("{contents}; {warning}")),
+        None => print_line(&contents),
+    }
 }
 
 fn count_rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
@@ -40,10 +44,17 @@ fn count_rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
 
 /// Prints the line that the leader records: `12 tables, 1 row`.
 pub(crate) fn print_contents(counts: &[(u64, &str)]) -> Result<(), ToolError> {
+    print_line(&describe_contents(counts))
+}
+
+fn describe_contents(counts: &[(u64, &str)]) -> String {
     let parts = counts.iter().map(|(count, noun)| {
         let plural = if *count == 1 { "" } else { "s" };
         format!("{count} {noun}{plural}")
     });
-    writeln!(io::stdout(), "{}", parts.collect::<Vec<_>>().join(", "))
-        .map_err(|error| failed(format!("could not print the contents: {error}")))
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+fn print_line(line: &str) -> Result<(), ToolError> {
+    writeln!(io::stdout(), "{line}").map_err(|error| failed(format!("could not print the contents: {error}")))
 }

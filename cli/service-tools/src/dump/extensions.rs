@@ -11,6 +11,8 @@ pub(super) struct Extensions {
     usable: HashMap<String, String>,
     /// Advice for the user about each difference.
     pub(super) advice: Vec<String>,
+    /// True if the dump has an extension that no manifest can add, such as one of its former provider.
+    pub(super) has_unavailable: bool,
 }
 
 impl Extensions {
@@ -20,7 +22,7 @@ impl Extensions {
             let (name, schema) = fact.strip_prefix("extension ")?.split_once(' ')?;
             Some((name.to_owned(), schema.to_owned()))
         });
-        Self { usable: usable.collect(), advice: Vec::new() }
+        Self { usable: usable.collect(), ..Self::default() }
     }
 
     /// Sees the beginning of a statement.
@@ -30,9 +32,11 @@ impl Extensions {
         };
         let rest = rest.trim_start_matches("IF NOT EXISTS ").replace('"', "").to_ascii_lowercase();
         let mut tokens = rest.split(' ');
-        let Some(name) = tokens.next().filter(|name| EXTENSIONS.contains(name)) else {
+        let name = tokens.next().unwrap_or_default();
+        if !EXTENSIONS.contains(&name) {
+            self.has_unavailable |= !self.usable.contains_key(name);
             return;
-        };
+        }
 
         let dump_schema = tokens.skip_while(|word| *word != "schema").nth(1);
         match (self.usable.get(name), dump_schema) {

@@ -1,30 +1,48 @@
 //! The changes that an import makes to a dump of PostgreSQL. Statements about accounts, the other server and
 //! transactions are left out, and new objects replace existing ones with the same name.
 //!
-//! A restore keeps the privileges and settings of a backup. Like all its statements, they run as the application.
+//! An import is one transaction. [`restore`] loads the output of `pg_dump` in many, and keeps the privileges and settings
+//! of a backup. All statements run as the application.
+
+mod cleaning;
+pub(crate) mod restore;
+mod triggers;
 
 use std::collections::HashSet;
 
+use common::manifest::service::POSTGRES_BACKUP_START;
+
+use self::cleaning::Cleaning;
+use self::triggers::Triggers;
 use super::extensions::Extensions;
 use super::lexer::Dialect;
 use super::rights::FormerOwner;
 use super::statement::{Statement, StatementEnd};
-use super::{BEGIN, Decision, LoadPurpose, Rules};
+use super::{BEGIN, Decision, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may
 /// create, and for the tables of extensions that it may not write to.
-pub(crate) const INFO_QUERY: &str = "SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
+pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
+    SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
     SELECT 'extension ' || name || ' ' || coalesce(extnamespace::regnamespace::text, '') \
     FROM pg_available_extension_versions v LEFT JOIN pg_extension ON extname = name \
     WHERE extname IS NOT NULL OR NOT superuser OR to_jsonb(v) ->> 'trusted' = 'true' UNION ALL \
     SELECT 'table ' || format('%I.%I', nspname, relname) FROM pg_depend \
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT')";
-/// Begins an import. Another session may have left a transaction with a lock open.
-pub(crate) const BEGIN_IMPORT: &str =
-    "BEGIN READ WRITE; SET client_min_messages = warning; SET statement_timeout = 0; SET lock_timeout = '60s'; ";
-/// Defines functions that replace tables and other things.
-pub(crate) const FUNCTIONS: &str = include_str!("postgres.sql");
+/// Overrides the settings of the application's role that would interrupt a dump, or change its values. Another session
+/// may have left a transaction with a lock open.
+pub(crate) const PREPARE_SESSION: &str = "SET statement_timeout = 0; \
+    SELECT pg_catalog.set_config(name, value, false) FROM pg_catalog.pg_settings JOIN (VALUES \
+    ('array_nulls', 'on'), ('client_min_messages', 'warning'), ('default_transaction_read_only', 'off'), \
+    ('idle_in_transaction_session_timeout', '0'), ('idle_session_timeout', '0'), ('lock_timeout', '60s'), \
+    ('transaction_timeout', '0'), ('transform_null_equals', 'off')) AS wanted (name, value) USING (name)";
+/// The commands that begin an import, and define the functions that it calls.
+pub(crate) const BEGIN_IMPORT: [&str; 3] = ["BEGIN", include_str!("postgres/replace.sql"), triggers::FUNCTIONS];
+/// The line with which `pg_dump` and `pg_restore` begin.
+const HEADER: &str = "-- PostgreSQL database dump";
+/// An export has a statement and an empty comment before that line.
+const HEADER_LINES_MAX: usize = 5;
 /// Statements about privileges, which a backup keeps.
 const PRIVILEGE_STATEMENTS: &[&str] = &["ALTER DEFAULT PRIVILEGES ", "GRANT ", "REVOKE "];
 
@@ -84,29 +102,54 @@ const OPTIONAL_STATEMENTS: &[&str] = &[
 /// The errors of optional statements.
 const OPTIONAL_STATEMENT_ERRORS: &str =
     "feature_not_supported OR undefined_file OR duplicate_object OR dependent_objects_still_exist";
-/// The errors of a privilege whose object was optional, or belongs to another role.
-const NOT_GRANTABLE: &str =
-    "undefined_table OR undefined_column OR undefined_function OR invalid_schema_name OR invalid_grant_operation";
+/// The errors of a cleaning statement whose object is missing, inherited or in use.
+const CLEANING_ERRORS: &str =
+    "syntax_error_or_access_rule_violation OR invalid_schema_name OR dependent_objects_still_exist";
+/// Statements about views, which may use an extension that was left out.
+const VIEW_STATEMENTS: &[&str] = &["COMMENT ON COLUMN ", "COMMENT ON VIEW ", "CREATE VIEW "];
+const VIEW_ERRORS: &str = "undefined_table OR undefined_function OR invalid_schema_name";
 /// Statements that create objects, and the function that makes room for each.
 const REPLACING_STATEMENTS: &[(&str, &str)] = &[
     ("CREATE AGGREGATE ", "pm_replace_function"),
+    ("CREATE COLLATION ", "pm_replace_other"),
+    ("CREATE CONVERSION ", "pm_replace_other"),
     ("CREATE DOMAIN ", "pm_replace"),
     ("CREATE FOREIGN TABLE ", "pm_replace"),
     ("CREATE FUNCTION ", "pm_replace_function"),
     ("CREATE MATERIALIZED VIEW ", "pm_replace"),
     ("CREATE PROCEDURE ", "pm_replace_function"),
     ("CREATE SEQUENCE ", "pm_replace"),
+    ("CREATE STATISTICS ", "pm_replace_other"),
     ("CREATE TABLE ", "pm_replace"),
+    ("CREATE TEXT SEARCH CONFIGURATION ", "pm_replace_other"),
+    ("CREATE TEXT SEARCH DICTIONARY ", "pm_replace_other"),
     ("CREATE TYPE ", "pm_replace"),
     ("CREATE UNLOGGED TABLE ", "pm_replace"),
     ("CREATE VIEW ", "pm_replace"),
 ];
+/// Statements that create objects for which there is no such function: operators, and the functions of a range type.
+const UNREPLACED_STATEMENTS: &[&str] = &["CREATE OPERATOR ", "CREATE TYPE "];
 /// Commands of `psql` that change nothing in a database.
 const HARMLESS_PSQL_COMMANDS: &[&str] =
     &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
 
-/// Quotes a statement.
-const DOLLAR_QUOTE_TAG: &[u8] = b"$pm$";
+/// The author of a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Author {
+    /// The script creates objects, fills them, and then adds indexes and constraints.
+    PgDump,
+    /// Any statement may depend on all earlier ones.
+    Unknown,
+}
+
+impl Author {
+    /// Reads the beginning of a script.
+    pub(crate) fn of(head: &[u8]) -> Self {
+        let head = String::from_utf8_lossy(head);
+        let has_header = head.lines().take(HEADER_LINES_MAX).any(|line| line == HEADER);
+        if has_header || head.starts_with(POSTGRES_BACKUP_START) { Self::PgDump } else { Self::Unknown }
+    }
+}
 
 pub(crate) struct Postgres {
     settings: HashSet<String>,
@@ -115,16 +158,15 @@ pub(crate) struct Postgres {
     /// The number of statements about accounts that were left out.
     skipped_account_statements: usize,
     extensions: Extensions,
-    purpose: LoadPurpose,
     /// None unless the dump is a backup.
     owner: Option<FormerOwner>,
-    /// The privileges and settings of a backup. They come last, because they could hinder its loading.
-    deferred: Vec<u8>,
+    cleaning: Cleaning,
+    triggers: Triggers,
 }
 
 impl Postgres {
     /// The rules for a server with this result of [`INFO_QUERY`].
-    pub(crate) fn new(info: &str, purpose: LoadPurpose) -> Self {
+    pub(crate) fn new(info: &str, author: Author) -> Self {
         let facts_of =
             |kind: &str| info.lines().filter_map(|fact| fact.strip_prefix(kind)).map(str::to_owned).collect();
         Self {
@@ -132,10 +174,41 @@ impl Postgres {
             read_only: facts_of("table "),
             skipped_account_statements: 0,
             extensions: Extensions::new(info),
-            purpose,
             owner: None,
-            deferred: Vec::new(),
+            cleaning: if author == Author::PgDump { Cleaning::Possible } else { Cleaning::Over },
+            triggers: Triggers::default(),
         }
+    }
+
+    /// True for the privileges and settings of a backup, which only a restore keeps.
+    fn is_backup_privilege(&self, statement: &Statement<'_>, head: &str) -> bool {
+        let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
+        self.owner.is_some()
+            && (is_setting || is_one_of(head, PRIVILEGE_STATEMENTS))
+            && statement.end != StatementEnd::Later
+    }
+
+    /// True for statements about accounts, the other server and transactions. Remembers what they say.
+    fn is_left_out(&mut self, statement: &Statement<'_>, head: &str) -> Result<bool, String> {
+        if is_optional(head) {
+            return Ok(false);
+        }
+        if let Some(owner) = FormerOwner::read(statement) {
+            self.owner = Some(owner);
+            return Ok(true);
+        }
+
+        if is_one_of(head, ACCOUNT_STATEMENTS) || (head.starts_with("ALTER ") && changes_owner(statement)) {
+            self.skipped_account_statements += 1;
+            return Ok(true);
+        }
+        if is_one_of(head, &["ABORT ", "ROLLBACK "]) && !head.starts_with("ROLLBACK TO ") {
+            return Err("an import is one transaction, of which no part can be undone".to_owned());
+        }
+
+        let is_transaction = is_one_of(head, &BEGIN) || is_one_of(head, &["COMMIT ", "END "]);
+        let is_read_only = head.starts_with("COPY ") && self.is_read_only(&statement.name(1));
+        Ok(is_transaction || is_read_only || is_one_of(head, SKIPPED_STATEMENTS) || !self.has_setting(head))
     }
 
     /// False for `SET transaction_timeout = 0` if the server is too old for that.
@@ -147,16 +220,29 @@ impl Postgres {
         }
     }
 
-    /// The statement for this application. After these errors, the import continues with a warning.
-    fn best_effort(&self, statement: &Statement<'_>, errors: &str) -> Vec<u8> {
-        let text = match &self.owner {
+    /// The text of a statement, with this application in place of the backup's owner.
+    fn for_this_owner(&self, statement: &Statement<'_>) -> Vec<u8> {
+        match &self.owner {
             Some(owner) => owner.replace_in(statement),
             None => statement.text.to_vec(),
-        };
-        if statement.end == StatementEnd::Later {
-            return text;
         }
-        wrap_in_error_handler(text, errors)
+    }
+
+    /// Wraps a statement that may fail, so that the import continues.
+    fn best_effort(&mut self, statement: &Statement<'_>, head: &str) -> Option<Vec<u8>> {
+        if statement.end == StatementEnd::Later {
+            return None;
+        }
+
+        if is_optional(head) {
+            self.extensions.observe(head);
+            return Some(warn_on(OPTIONAL_STATEMENT_ERRORS, &self.for_this_owner(statement)));
+        }
+        if self.extensions.has_unavailable && is_one_of(head, VIEW_STATEMENTS) {
+            let text = replace(statement, head, "PERFORM").unwrap_or_else(|| statement.text.to_vec());
+            return Some(warn_on(VIEW_ERRORS, &text));
+        }
+        (self.owner.is_some() && head.starts_with("REFRESH MATERIALIZED VIEW ")).then(|| refresh(statement))
     }
 
     fn is_read_only(&self, table: &[u8]) -> bool {
@@ -169,58 +255,31 @@ impl Rules for Postgres {
     const DIALECT: Dialect = Dialect::Postgres;
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        let is_one_of = |list: &[&str]| list.iter().any(|prefix| head.starts_with(prefix));
-
-        if is_one_of(OPTIONAL_STATEMENTS) {
-            self.extensions.observe(head);
-            return Ok(Decision::Replace(self.best_effort(statement, OPTIONAL_STATEMENT_ERRORS)));
+        let is_cleaning = self.cleaning.includes(statement, head) && statement.end != StatementEnd::Later;
+        if let Some(decision) = self.triggers.decide(statement, head) {
+            return Ok(decision);
         }
-
-        if let Some(owner) = FormerOwner::read(statement) {
-            self.owner = Some(owner);
+        if self.is_backup_privilege(statement, head) || self.is_left_out(statement, head)? {
             return Ok(Decision::LeaveOut);
         }
 
-        let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
-        let is_deferrable = (is_setting || is_one_of(PRIVILEGE_STATEMENTS)) && statement.end != StatementEnd::Later;
-        if self.owner.is_some() && is_deferrable {
-            if self.purpose != LoadPurpose::Import {
-                self.deferred.extend(self.best_effort(statement, NOT_GRANTABLE));
-            }
-            return Ok(Decision::LeaveOut);
+        // Whatever the cleaning cannot drop is replaced later.
+        if is_cleaning {
+            return Ok(Decision::Replace(with_handler(statement.text, &format!("{CLEANING_ERRORS} THEN NULL"))));
         }
-        if self.owner.is_some() && head.starts_with("REFRESH MATERIALIZED VIEW ") {
-            return Ok(Decision::Replace(refresh(statement)));
+        if head.starts_with("COPY ") {
+            return Ok(self.decide_data(statement));
         }
 
-        let is_about_accounts =
-            is_one_of(ACCOUNT_STATEMENTS) || (head.starts_with("ALTER ") && changes_owner(statement));
-        if is_about_accounts {
-            self.skipped_account_statements += 1;
-            return Ok(Decision::LeaveOut);
-        }
+        let text = self
+            .best_effort(statement, head)
+            .or_else(|| tolerate_existing_schema(statement, head))
+            .or_else(|| replace(statement, head, "SELECT"));
+        Ok(text.map_or(Decision::Keep, Decision::Replace))
+    }
 
-        if is_one_of(&["ABORT ", "ROLLBACK "]) && !head.starts_with("ROLLBACK TO ") {
-            return Err("an import is one transaction, of which no part can be undone".to_owned());
-        }
-        let is_transaction = is_one_of(&BEGIN) || is_one_of(&["COMMIT ", "END "]);
-        if is_transaction || is_one_of(SKIPPED_STATEMENTS) || !self.has_setting(head) {
-            return Ok(Decision::LeaveOut);
-        }
-        if head.starts_with("COPY ") && self.is_read_only(&statement.name(1)) {
-            return Ok(Decision::LeaveOut);
-        }
-
-        if head.starts_with("CREATE SCHEMA ") && !head.contains(" IF NOT EXISTS ") {
-            return Ok(Decision::Replace(statement.insert(1, " IF NOT EXISTS")));
-        }
-
-        let replacing = REPLACING_STATEMENTS.iter().find(|(prefix, _)| head.starts_with(prefix));
-        Ok(match replacing {
-            Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => Decision::Keep,
-            Some((prefix, function)) => replace(statement, prefix, function),
-            None => Decision::Keep,
-        })
+    fn decide_data(&mut self, statement: &Statement<'_>) -> Decision {
+        preceded_by(self.triggers.before_rows(), statement)
     }
 
     fn decide_command(&self, line: &str) -> Result<Decision, String> {
@@ -254,20 +313,23 @@ impl Rules for Postgres {
             return Some(advice.join("\n"));
         }
 
-        let is_taken = reason.contains("pg_largeobject_metadata_oid_index");
-        is_taken.then(|| {
+        let advice = if reason.contains("pg_largeobject_metadata_oid_index") {
             "the database already has a large object with the same number. To replace it, make the dump again with \
              `pg_dump --clean --if-exists`"
-                .to_owned()
-        })
+        } else if reason.contains("max_locks_per_transaction") {
+            "an import is one transaction, which cannot lock so many tables and indexes. `pm service restore --file` \
+             has no such limit, but replaces the whole database"
+        } else if reason.contains("already exists") && is_one_of(reason.split_once("\nin: ")?.1, UNREPLACED_STATEMENTS)
+        {
+            "an import cannot replace this by itself. Make the dump again with `pg_dump --clean --if-exists`"
+        } else {
+            return None;
+        };
+        Some(advice.to_owned())
     }
 
     fn last_statements(&self) -> Vec<u8> {
-        let end: &[u8] = match self.purpose {
-            LoadPurpose::Import | LoadPurpose::Restore => b"\nCOMMIT;\n",
-            LoadPurpose::Test(_) => b"\nROLLBACK TO loaded; SELECT pg_temp.pm_show_all_rows(); COMMIT;\n",
-        };
-        [b"\nSELECT pg_temp.pm_drop_replaced(); SAVEPOINT loaded;\n", &self.deferred[..], end].concat()
+        b"\nSELECT pg_temp.pm_resume(with_keys => true); SELECT pg_temp.pm_drop_replaced();\nCOMMIT;\n".to_vec()
     }
 
     fn notices(&self) -> Vec<String> {
@@ -280,6 +342,19 @@ impl Rules for Postgres {
         notices.push(format!("left out {accounts} about owners and rights: everything belongs to the application"));
         notices
     }
+}
+
+fn is_one_of(head: &str, statements: &[&str]) -> bool {
+    statements.iter().any(|prefix| head.starts_with(prefix))
+}
+
+fn is_optional(head: &str) -> bool {
+    is_one_of(head, OPTIONAL_STATEMENTS)
+}
+
+/// Puts statements before another. Usually there are none, and then its rows are not copied once more.
+fn preceded_by(statements: &[u8], statement: &Statement<'_>) -> Decision {
+    if statements.is_empty() { Decision::Keep } else { Decision::Replace([statements, statement.text].concat()) }
 }
 
 /// True for `ALTER … OWNER TO …`.
@@ -295,33 +370,58 @@ fn refresh(statement: &Statement<'_>) -> Vec<u8> {
           lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
     let attempts = [b"BEGIN SET LOCAL row_security = off; ", statement.text, handler, statement.text, b" END"];
     // A policy may need a setting of the application's sessions.
-    wrap_in_error_handler(attempts.concat(), "data_exception OR raise_exception OR object_not_in_prerequisite_state")
+    warn_on("data_exception OR raise_exception OR object_not_in_prerequisite_state", &attempts.concat())
 }
 
 /// Wraps statements, so that a missing privilege, a missing object and these other errors only cause a warning.
-fn wrap_in_error_handler(statements: Vec<u8>, errors: &str) -> Vec<u8> {
-    if statements.windows(DOLLAR_QUOTE_TAG.len()).any(|text| text == DOLLAR_QUOTE_TAG) {
-        return statements;
-    }
-
-    let text = statements.strip_suffix(b";").unwrap_or(&statements);
-    let handler = format!(
-        "; EXCEPTION WHEN insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: \
-         %', SQLERRM; END "
-    );
-    [b"DO ", DOLLAR_QUOTE_TAG, b" BEGIN ", text, handler.as_bytes(), DOLLAR_QUOTE_TAG, b";"].concat()
+fn warn_on(errors: &str, statements: &[u8]) -> Vec<u8> {
+    let handler =
+        format!("insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: %', SQLERRM");
+    with_handler(statements, &handler)
 }
 
-/// Makes room for the object that the statement creates.
-fn replace(statement: &Statement<'_>, prefix: &str, function: &str) -> Decision {
+/// Wraps statements in a block that catches errors. `handler` follows `EXCEPTION WHEN`.
+fn with_handler(statements: &[u8], handler: &str) -> Vec<u8> {
+    let text = statements.strip_suffix(b";").unwrap_or(statements);
+    let block: [&[u8]; 5] = [b" BEGIN ", text, b"; EXCEPTION WHEN ", handler.as_bytes(), b"; END "];
+    [b"DO ", &quote(&block.concat())[..], b";"].concat()
+}
+
+/// The text as a string, between two tags that it does not contain. No setting changes what such a string means.
+fn quote(text: &[u8]) -> Vec<u8> {
+    let mut opening = b"$pm".to_vec();
+    while text.windows(opening.len()).any(|window| window == opening) {
+        opening.push(b'_');
+    }
+    [&opening[..], b"$", text, &opening, b"$"].concat()
+}
+
+/// A `CREATE SCHEMA` that also works if the schema exists.
+fn tolerate_existing_schema(statement: &Statement<'_>, head: &str) -> Option<Vec<u8>> {
+    let needs_condition = head.starts_with("CREATE SCHEMA ") && !head.contains(" IF NOT EXISTS ");
+    needs_condition.then(|| statement.insert(1, " IF NOT EXISTS"))
+}
+
+/// Makes room for the object that the statement creates, if any. `verb` calls the function that does so.
+fn replace(statement: &Statement<'_>, head: &str, verb: &str) -> Option<Vec<u8>> {
+    let (prefix, function) = REPLACING_STATEMENTS.iter().find(|(prefix, _)| head.starts_with(prefix))?;
+    // Statistics need no name.
+    if is_one_of(&head[prefix.len()..], &["IF NOT EXISTS ", "ON ", "( "]) {
+        return None;
+    }
+
     let name = statement.name(prefix.split_whitespace().count());
     let name_parts = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
     let escaped_name = name_parts.join(&b"''"[..]);
-    let call = [b"SELECT pg_temp.", function.as_bytes(), b"('", &escaped_name, b"'); "];
-
-    let text = match function {
+    let kind = match *function {
+        "pm_replace_other" => format!(", '{}'", prefix.trim_start_matches("CREATE ").trim_end()),
+        _ => String::new(),
+    };
+    let text = match *function {
         "pm_replace_function" => statement.insert(0, " OR REPLACE"),
         _ => statement.text.to_vec(),
     };
-    Decision::Replace([call.concat(), text].concat())
+
+    let call = format!("{verb} pg_temp.{function}('");
+    Some([call.as_bytes(), &escaped_name, b"'", kind.as_bytes(), b"); ", &text].concat())
 }

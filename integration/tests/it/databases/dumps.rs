@@ -43,7 +43,27 @@ CREATE RULE pay AS ON INSERT TO paid DO INSTEAD (DELETE FROM payments; INSERT IN
 CREATE POLICY all_of_them ON orders USING (true);
 ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
 SELECT lo_from_bytea(42, 'a picture');
+CREATE TABLE events (day int PRIMARY KEY) PARTITION BY RANGE (day);
+CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (10);
+INSERT INTO events VALUES (1);
+CREATE VIEW notes AS SELECT id, note FROM orders GROUP BY id;
+CREATE COLLATION plain (locale = 'C');
+CREATE TEXT SEARCH CONFIGURATION search (COPY = english);
+CREATE TABLE words (word text COLLATE plain, size int);
+CREATE INDEX ON words (to_tsvector('search', word));
+CREATE STATISTICS related ON word, size FROM words;
 ";
+/// Tables that refer to each other, and a trigger that would change imported rows.
+const SHOPS_AND_STAFF: &str = "
+CREATE TABLE shops (id int PRIMARY KEY, manager int);
+CREATE TABLE staff (id int PRIMARY KEY, shop int REFERENCES shops);
+ALTER TABLE shops ADD FOREIGN KEY (manager) REFERENCES staff DEFERRABLE INITIALLY DEFERRED;
+COMMENT ON CONSTRAINT staff_shop_fkey ON staff IS 'where they work';
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER closed BEFORE INSERT ON shops FOR EACH ROW EXECUTE FUNCTION refuse();
+";
+/// The application's account and database on a PostgreSQL.
+const SHOP: (&str, &str) = ("app", "shop");
 const MYSQL: &str = r"
 CREATE TABLE prices (price int) WITH SYSTEM VERSIONING;
 INSERT INTO prices VALUES (1);
@@ -126,35 +146,44 @@ async fn run_with_input(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
     Ok(result.stdout)
 }
 
-#[tokio::test]
-async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
+/// Runs a script as this user, and returns its rows.
+async fn psql(server: &Server, (user, database): (&str, &str), script: &str) -> Result<String> {
+    let mut psql = Command::new("psql");
+    let port = server.port.to_string();
+    psql.args(["-qAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", &port]);
+    psql.args(["-U", user, "-d", database]).env("PGPASSWORD", PASSWORD);
+    Ok(String::from_utf8(run_with_input(psql, script.as_bytes()).await?)?)
+}
+
+/// A PostgreSQL on which `app` owns the empty databases `shop` and `next`.
+async fn postgres_with_databases() -> Result<Server> {
     let server = servers::postgres().await?;
-    let psql = async |user: &str, database: &str, script: &str| {
-        let mut psql = Command::new("psql");
-        let port = server.port.to_string();
-        psql.args(["-qAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", &port]);
-        psql.args(["-U", user, "-d", database]).env("PGPASSWORD", PASSWORD);
-        run_with_input(psql, script.as_bytes()).await
-    };
-    eventually("it lets somebody in", || async { psql("admin", "postgres", "").await.ok() }).await?;
+    eventually("it lets somebody in", || async { psql(&server, ("admin", "postgres"), "").await.ok() }).await?;
 
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "CREATE ROLE app LOGIN PASSWORD '{password}'; ALTER ROLE app SET search_path = app, public;\n\
          CREATE DATABASE shop OWNER app;\nCREATE DATABASE next OWNER app;\n"
     );
-    psql("admin", "postgres", &account).await?;
+    psql(&server, ("admin", "postgres"), &account).await?;
+    Ok(server)
+}
+
+/// F11
+#[tokio::test]
+async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
+    let server = postgres_with_databases().await?;
     for database in ["shop", "next"] {
-        psql("admin", database, POSTGRES_ADMIN).await?;
+        psql(&server, ("admin", database), POSTGRES_ADMIN).await?;
     }
-    psql("app", "shop", POSTGRES).await?;
+    psql(&server, SHOP, POSTGRES).await?;
     let databases = Databases::new("pgsql", &server);
 
     databases.round_trip().await?;
 
     // Dumps as other people make them: without `DROP`, and with statements that concern the other server.
     let url = format!("postgres://admin@127.0.0.1:{}/shop", server.port);
-    for option in ["--create", "--format=custom"] {
+    for option in ["--create", "--clean", "--format=custom"] {
         let mut dump = Command::new("pg_dump");
         dump.args(["--no-blobs", "--exclude-table=jobs", option, &url]);
         dump.env("PGPASSWORD", PASSWORD);
@@ -165,10 +194,94 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
     }
 
     // The import is refused, because a table that is not in the dump would lose the type that it uses.
-    psql("app", "shop", "CREATE TABLE public.later (mood mood)").await?;
+    psql(&server, SHOP, "CREATE TABLE public.later (mood mood)").await?;
     let refused = databases.client(&["import"], b"CREATE TYPE app.mood AS ENUM ();\n").await;
     let reason = refused.err().context("a type that is used is replaced")?.to_string();
     assert!(reason.contains("column mood of table later uses type mood"), "{reason}");
+    Ok(())
+}
+
+/// F12
+#[tokio::test]
+async fn postgres_data_without_triggers_is_imported_and_then_checked() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    psql(&server, SHOP, SHOPS_AND_STAFF).await?;
+    let databases = Databases::new("pgsql", &server);
+    let empty = databases.export(&[]).await?;
+    let by_table = "ALTER TABLE staff DISABLE TRIGGER ALL;\nCOPY staff FROM stdin;\n1\t1\n\\.\n\
+        ALTER TABLE staff ENABLE TRIGGER ALL;\nALTER TABLE ONLY public.shops DISABLE TRIGGER ALL;\n\
+        INSERT INTO shops VALUES (1, 1);\nALTER TABLE ONLY public.shops ENABLE TRIGGER ALL;\n";
+    let by_session = "SET session_replication_role = replica;\nINSERT INTO staff VALUES (1, 1);\n\
+        INSERT INTO shops VALUES (1, 1);\nRESET ALL;\n";
+
+    for dump in [by_table, by_session] {
+        let orphan = dump.replace("shops VALUES (1,", "shops VALUES (2,");
+        let refused = databases.client(&["import"], orphan.as_bytes()).await;
+        databases.client(&["import"], dump.as_bytes()).await?;
+
+        let reason = refused.err().context("a row without its shop is imported")?.to_string();
+        assert!(reason.contains("staff_shop_fkey"), "{reason}");
+        let rows = psql(&server, SHOP, "SELECT * FROM shops, staff; TRUNCATE shops, staff;").await?;
+        assert_eq!(rows, "1|1|1|1\n");
+        ensure!(databases.export(&[]).await? == empty, "a key or a trigger has changed");
+    }
+    Ok(())
+}
+
+/// F12
+#[tokio::test]
+async fn view_of_an_unavailable_extension_is_left_out_of_an_import() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let databases = Databases::new("pgsql", &server);
+    let views = "CREATE VIEW secrets AS SELECT * FROM vault.keys;\nCOMMENT ON VIEW secrets IS 'plain';\n\
+        CREATE VIEW answer AS SELECT 42;\n";
+    let with_extension = format!("CREATE EXTENSION IF NOT EXISTS their_vault;\n{views}");
+
+    let refused = databases.client(&["import"], views.as_bytes()).await;
+    for _ in 0..2 {
+        databases.client(&["import"], with_extension.as_bytes()).await?;
+    }
+
+    assert!(refused.is_err());
+    assert_eq!(psql(&server, SHOP, "TABLE answer").await?, "42\n");
+    Ok(())
+}
+
+/// F2
+#[tokio::test]
+async fn rows_of_a_table_that_cannot_be_created_are_restored_as_text() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let dump = "-- PostgreSQL database dump\nCREATE TABLE public.places (id int, \"at, from\" public.geometry);\n\
+        COPY public.places (id, \"at, from\") FROM stdin;\n1\t0101\n\\.\n-- PostgreSQL database dump complete\n";
+
+    let restored = Databases::new("pgsql", &server).client(&["restore", "--database", "next"], dump.as_bytes()).await;
+
+    let reason = restored.err().context("a restore without a table succeeds")?.to_string();
+    assert!(reason.contains("type \"public.geometry\" does not exist"), "{reason}");
+    assert_eq!(psql(&server, ("app", "next"), "TABLE places").await?, "1|0101\n");
+    Ok(())
+}
+
+/// F1
+#[tokio::test]
+async fn postgres_restore_needs_no_lock_for_each_table() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let databases = Databases::new("pgsql", &server);
+    // This server has about 3,000 locks. Partitioned tables and their indexes have no files, so they are made quickly.
+    let table = |number| {
+        let index = format!("CREATE INDEX ON public.t{number} (a);\n");
+        format!("CREATE TABLE public.t{number} (a int) PARTITION BY RANGE (a);\n{}", index.repeat(5))
+    };
+    let tables: String = (0..1_000).map(table).collect();
+    let dump = format!("-- PostgreSQL database dump\n{tables}-- PostgreSQL database dump complete\n");
+
+    let imported = databases.client(&["import"], dump.as_bytes()).await;
+    databases.client(&["restore", "--database", "next"], dump.as_bytes()).await?;
+
+    let reason = imported.err().context("one transaction has enough locks")?.to_string();
+    assert!(reason.contains("`pm service restore --file`"), "{reason}");
+    let count = psql(&server, ("app", "next"), "SELECT count(*) FROM pg_class WHERE relkind = 'I'").await?;
+    assert_eq!(count, "5000\n");
     Ok(())
 }
 

@@ -35,6 +35,9 @@
 ), facts (kind, text) AS (
   SELECT 'owner', quote_literal(datdba::regrole) FROM here
   UNION ALL SELECT 'path', quote_literal(value) FROM effective WHERE name = 'search_path'
+  -- The dump has amounts of `money` in this format.
+  UNION ALL SELECT 'property', format('DO LANGUAGE plpgsql %L;', format(
+    'BEGIN SET lc_monetary = %L; EXCEPTION WHEN invalid_parameter_value THEN NULL; END', current_setting('lc_monetary')))
   -- Materialized views are refreshed in this zone.
   UNION ALL SELECT 'property', format('DO LANGUAGE plpgsql %L;',
     format('BEGIN SET timezone = %L; EXCEPTION WHEN invalid_parameter_value THEN NULL; END', value)) FROM effective WHERE name = 'TimeZone'

@@ -37,6 +37,15 @@ CREATE FUNCTION pg_temp.pm_replace_function(name text) RETURNS void LANGUAGE sql
   )
 $$;
 
+-- For collations, statistics and the like. `kind` is what follows `CREATE`.
+CREATE FUNCTION pg_temp.pm_replace_other(name text, kind text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM pg_temp.pm_move(format('ALTER %s %I.%I', kind, nspname, parts[cardinality(parts)]), n.oid)
+  FROM parse_ident(name) AS parts, pg_namespace n
+  WHERE nspname = CASE cardinality(parts) WHEN 1 THEN current_schema() ELSE parts[1] END;
+EXCEPTION WHEN undefined_object THEN NULL;
+END $$;
+
 CREATE FUNCTION pg_temp.pm_drop_replaced() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   used text;
@@ -61,16 +70,5 @@ BEGIN
   END IF;
   FOR schema IN SELECT oid FROM pg_namespace WHERE nspname LIKE 'pm\_replaced\_%' LOOP
     EXECUTE format('DROP SCHEMA %s CASCADE', schema);
-  END LOOP;
-END $$;
-
--- Lets a test restore count the rows that policies hide. Even a count may need the search path, for functions in indexes.
-CREATE FUNCTION pg_temp.pm_show_all_rows() RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-  forced regclass;
-BEGIN
-  EXECUTE format('ALTER DATABASE %I SET search_path FROM CURRENT', current_database());
-  FOR forced IN SELECT oid FROM pg_class WHERE relforcerowsecurity LOOP
-    EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', forced);
   END LOOP;
 END $$;

@@ -1,0 +1,127 @@
+-- Runs the statements of a restore, each in its own transaction, and remembers those that fail.
+
+-- When a task runs. `restore.rs` says what belongs to each stage.
+CREATE TYPE pg_temp.pm_stage AS ENUM ('definitions', 'rows', 'indexes', 'rules', 'privileges');
+
+-- What happens if the statement of a task fails:
+--   required     it is missing
+--   optional     it is left out
+--   constraint   it is added as NOT VALID
+--   refresh      if policies hide rows, the view gets what the application's own refresh would
+--   rows         the task's fallback stores the rows without what has failed, which is missing
+CREATE TYPE pg_temp.pm_kind AS ENUM ('required', 'optional', 'constraint', 'refresh', 'rows');
+
+-- A task that succeeds is deleted. One that has failed for good has an outcome.
+CREATE TEMPORARY TABLE pm_tasks (
+  id bigint PRIMARY KEY GENERATED ALWAYS AS IDENTITY,
+  stage pg_temp.pm_stage NOT NULL,
+  kind pg_temp.pm_kind NOT NULL,
+  statement text NOT NULL,
+  fallback text,
+  outcome text,
+  error text
+);
+
+-- Returns the error of a statement, or nulls. A full disk or a cancellation ends the restore.
+CREATE FUNCTION pg_temp.pm_execute(statement text, OUT code text, OUT error text) LANGUAGE plpgsql AS $$
+BEGIN
+  EXECUTE statement;
+EXCEPTION
+  WHEN disk_full THEN RAISE;
+  WHEN OTHERS OR assert_failure THEN
+    code := SQLSTATE;
+    error := SQLERRM;
+END $$;
+
+CREATE PROCEDURE pg_temp.pm_later(stage pg_temp.pm_stage, kind pg_temp.pm_kind, statement text) LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO pm_tasks (stage, kind, statement) VALUES (stage, kind, statement);
+END $$;
+
+CREATE PROCEDURE pg_temp.pm_now(kind pg_temp.pm_kind, statement text) LANGUAGE plpgsql AS $$
+BEGIN
+  IF (pg_temp.pm_execute(statement)).code IS NOT NULL THEN
+    CALL pg_temp.pm_later('definitions', kind, statement);
+  END IF;
+END $$;
+
+-- Does what remains to be done for a task that has failed, and returns its outcome.
+CREATE FUNCTION pg_temp.pm_fall_back(task pm_tasks, code text) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+  IF task.kind = 'optional' THEN
+    RETURN 'left_out';
+  END IF;
+
+  IF task.kind = 'constraint' THEN
+    IF (pg_temp.pm_execute(rtrim(task.statement, ';') || ' NOT VALID')).code IS NULL THEN
+      RETURN 'not_valid';
+    END IF;
+  END IF;
+
+  IF task.kind = 'refresh' AND code = '42501' THEN
+    -- This may fail too, because a policy can need a setting of the application's sessions.
+    PERFORM pg_temp.pm_execute('SET LOCAL row_security = on; ' || task.statement);
+    RETURN 'hidden_rows';
+  END IF;
+
+  IF task.kind = 'rows' THEN
+    IF task.fallback IS NOT NULL AND (pg_temp.pm_execute(task.fallback)).code IS NULL THEN
+      RETURN 'not_computed';
+    END IF;
+    RETURN 'set_aside';
+  END IF;
+
+  RETURN 'missing';
+END $$;
+
+-- Tries the open tasks up to a stage. `pg_dump` does not know what the body of a function needs, so a statement may
+-- come too early. Such a task stays open, unless this is its last chance.
+CREATE PROCEDURE pg_temp.pm_try_all(last_stage pg_temp.pm_stage, is_last_chance boolean, INOUT has_progressed boolean)
+LANGUAGE plpgsql AS $$
+DECLARE
+  task pm_tasks;
+  result record;
+  fallen_back text;
+BEGIN
+  has_progressed := false;
+  FOR task IN SELECT * FROM pm_tasks WHERE stage <= last_stage AND outcome IS NULL ORDER BY stage, id LOOP
+    result := pg_temp.pm_execute(task.statement);
+    IF result.code IS NULL THEN
+      DELETE FROM pm_tasks WHERE id = task.id;
+      has_progressed := true;
+    -- These classes of errors mean that an object does not exist, or that a materialized view is not filled.
+    ELSIF is_last_chance OR left(result.code, 2) NOT IN ('3F', '42', '55') THEN
+      fallen_back := pg_temp.pm_fall_back(task, result.code);
+      UPDATE pm_tasks SET outcome = fallen_back, error = result.error WHERE id = task.id;
+    END IF;
+    COMMIT;
+  END LOOP;
+END $$;
+
+-- Tries the open tasks up to `last_stage` while any succeeds, and then gives up those up to `closed_stage`.
+CREATE PROCEDURE pg_temp.pm_run(last_stage pg_temp.pm_stage, closed_stage pg_temp.pm_stage) LANGUAGE plpgsql AS $$
+DECLARE
+  -- Each round resolves at least one level of dependencies that are hidden in functions.
+  rounds_max CONSTANT int := 20;
+  has_progressed boolean;
+BEGIN
+  FOR round IN 1..rounds_max LOOP
+    CALL pg_temp.pm_try_all(last_stage, false, has_progressed);
+    EXIT WHEN NOT has_progressed;
+  END LOOP;
+  CALL pg_temp.pm_try_all(closed_stage, true, has_progressed);
+END $$;
+
+-- The tasks that have failed, with the worst first, as JSON.
+CREATE FUNCTION pg_temp.pm_report(listed_max int) RETURNS json LANGUAGE sql AS $$
+  WITH failed AS (
+    SELECT id, outcome, left(statement, 2000) AS statement, left(error, 500) AS error,
+      outcome IN ('missing', 'not_computed', 'set_aside') AS is_missing
+    FROM pm_tasks
+  )
+  SELECT json_build_object(
+    'missing_count', (SELECT count(*) FROM failed WHERE is_missing),
+    'not_valid_count', (SELECT count(*) FROM failed WHERE outcome = 'not_valid'),
+    'failed_count', (SELECT count(*) FROM failed),
+    'failures', ARRAY(SELECT to_json(failed) FROM failed ORDER BY is_missing DESC, outcome = 'left_out', id LIMIT listed_max))
+$$;
