@@ -2,6 +2,8 @@
 //!
 //! `accidents/steps.sh` has the steps. Each engine's file lists the differences that it accepts.
 
+mod postgres;
+
 use std::fs;
 
 use anyhow::{Context as _, Result};

@@ -12,14 +12,19 @@ fill() {
     pm deploy postgres --yes
 }
 
-# Accepted differences: the name of the database and its owner, and the random key of each dump.
-dump() {
+# Runs a command line that finds the application's database, as the server's administrator.
+as_administrator() {
     as_root "environment=/proc/$(server_process)/environ"'
         eval "$(grep -zE "^(SERVER_PASSWORD|PORT)=" $environment | tr "\0" " ")"
         export PGPASSWORD=$SERVER_PASSWORD PGHOST=127.0.0.1 PGPORT=$PORT PGUSER=paasmaker PGOPTIONS="-c role=none"
-        pg_dump --create --encoding=UTF8 "$(psql -Atc "SELECT datname FROM pg_database JOIN pg_roles ON rolname = datname" postgres)"' |
-        sed -E 's/postgres_db_[0-9]+_[0-9a-z]{4}/OWNER/g; /^\\(un)?restrict/d'
+        export PGDATABASE=$(psql -Atc "SELECT datname FROM pg_database JOIN pg_roles ON rolname = datname" postgres)
+        '"$1"
 }
+
+# Accepted differences: the name of the database and its owner, and the random key of each dump.
+without_names() { sed -E 's/[a-z]+_db_[0-9]+_[0-9a-z]{4}/OWNER/g; /^\\(un)?restrict/d'; }
+judge() { as_administrator 'psql -qAt -v ON_ERROR_STOP=1' <"$here/postgres/judge.sql" | without_names; }
+dump() { judge && as_administrator 'pg_dump --create --encoding=UTF8' | without_names; }
 
 works() { [ "$(sql <<<"SET app.tenant = 1; SELECT tenant, hour, current_setting('timezone') FROM notes, hours")" = '1|9|Asia/Tokyo' ]; }
 
