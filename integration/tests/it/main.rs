@@ -127,6 +127,8 @@ mod toolchains;
 #[cfg(test)]
 mod transcripts;
 #[cfg(test)]
+mod transfers;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod virtual_server;

@@ -50,6 +50,7 @@ mod switchovers;
 mod toolchains;
 mod updates;
 mod upgrades;
+mod uploads;
 mod users;
 mod watches;
 mod weights;
