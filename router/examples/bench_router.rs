@@ -1,6 +1,8 @@
-//! A router without a cluster, with one hostname and one backend, for `scripts/bench-router`.
+//! A router without a cluster, with one hostname and one backend, for `scripts/bench-router` and
+//! `scripts/bench-slow-visitors`.
 //!
-//! `bench_router LISTEN BACKEND WORKERS [HOSTNAMES]`; extra hostnames fill the table.
+//! `bench_router LISTEN BACKEND WORKERS [HOSTNAMES]`; extra hostnames fill the table. The variables `ACCESS_LOG` and
+//! `BUFFER_UPLOADS` turn on what they name.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -61,7 +63,7 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
             }],
             hold: false,
             lacks_data: false,
-            buffers_uploads: false,
+            buffers_uploads: std::env::var_os("BUFFER_UPLOADS").is_some(),
             paths: [].into(),
             rules: Box::default(),
             weighted: None,
