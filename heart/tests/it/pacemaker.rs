@@ -18,6 +18,7 @@ use common::assignment::{
 };
 use common::digest::Digest;
 use common::id::{Generation, InstanceId, JobId, NodeId};
+use common::parts::PartList;
 use common::time::Span;
 use serde::Deserialize;
 use tokio::net::{TcpListener, TcpSocket};
@@ -49,6 +50,8 @@ struct Shared {
 pub(crate) struct Memory {
     /// The bytes of packages.
     pub(crate) packages: BTreeMap<Digest, Bytes>,
+    /// The parts of the packages that have some.
+    pub(crate) lists: BTreeMap<Digest, PartList>,
     /// How often each package was requested.
     pub(crate) downloads: BTreeMap<Digest, usize>,
     /// True while no report is acknowledged, as by pacemakers without a leader.
@@ -189,6 +192,14 @@ impl Pacemaker {
         reference
     }
 
+    /// Adds a package of these parts to the store.
+    pub(crate) fn store_parts(&self, parts: Vec<Vec<u8>>) -> PackageReference {
+        let list = PartList { parts: parts.into_iter().map(|bytes| self.store(bytes)).collect() };
+        let reference = list.reference();
+        self.memory().lists.insert(reference.digest.clone(), list);
+        reference
+    }
+
     /// What the newest report says of an instance.
     pub(crate) fn instance(&self, id: InstanceId) -> Option<InstanceReport> {
         let memory = self.memory();
@@ -211,6 +222,7 @@ impl Pacemaker {
             .route(nodes::ASSIGNMENT.path, get(watch_assignment))
             .route(nodes::REPORT.path, post(receive_report))
             .route(packages::DOWNLOAD.path, get(download).head(look_up).put(upload))
+            .route(packages::LIST_PARTS.path, get(list_parts))
             .route(jobs::LOG.path, post(append_log))
             .layer(from_fn_with_state(Arc::clone(&self.hanging), wait_while_hanging))
             .with_state(Arc::clone(&self.shared));
@@ -311,6 +323,13 @@ async fn receive_report(State(shared): State<Arc<Shared>>, axum::Json(report): a
     memory.longest_gap = memory.longest_gap.max(gap);
     memory.last_contact = Some(now);
     StatusCode::NO_CONTENT
+}
+
+async fn list_parts(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>) -> Response {
+    match shared.memory.lock().unwrap().lists.get(&digest) {
+        Some(list) => axum::Json(list).into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
 }
 
 async fn download(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>, headers: HeaderMap) -> Response {

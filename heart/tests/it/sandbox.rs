@@ -3,6 +3,7 @@
 mod confinement;
 mod machine;
 mod memory;
+mod parts;
 mod version_2;
 
 use std::collections::BTreeSet;

@@ -4,6 +4,7 @@ mod buildkit;
 mod dockerfiles;
 mod oracle;
 pub(crate) mod registry;
+mod shared_layers;
 
 use std::fs;
 use std::path::Path;

@@ -93,6 +93,8 @@ mod own_networks;
 #[cfg(test)]
 mod packaging;
 #[cfg(test)]
+mod parts;
+#[cfg(test)]
 mod projects;
 #[cfg(test)]
 mod protection;

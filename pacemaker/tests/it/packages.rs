@@ -6,6 +6,7 @@ use common::api::tokens::CreateToken;
 use common::api::{DeployRequest, tokens};
 use common::assignment::PackageReference;
 use common::digest::Digest;
+use common::parts::PartList;
 use common::rights::UserRole;
 use futures_util::TryStreamExt as _;
 use pacemaker_client::{Client, Error, Stored};
@@ -192,6 +193,29 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
     };
     pacemaker.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap();
     Client::new(std::slice::from_ref(&pacemaker.url), name).unwrap()
+}
+
+#[tokio::test]
+async fn user_cannot_name_the_part_of_another_user_without_uploading_it() {
+    let (_directory, pacemaker) = fresh().await;
+    let client = scoped_client(&pacemaker, "a token").await;
+    eventually("parts are supported", async || client.supports_parts().await.unwrap().then_some(())).await;
+    let (file, foreign) = package(b"secret");
+    pacemaker.administrator().upload_package(&foreign, file.path(), &|_| ()).await.unwrap();
+    let list = PartList { parts: vec![foreign.clone()] };
+    let digest = list.reference().digest;
+    assert!(pacemaker.administrator().store_parts(&list).await.unwrap().is_empty());
+
+    assert_eq!(client.store_parts(&list).await.unwrap(), std::slice::from_ref(&foreign.digest));
+    assert_eq!(client.stored_package(&digest).await.unwrap(), Stored::Part(0));
+
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(foreign.digest.as_str()), b"secret").unwrap();
+    client.upload_parts(&list, directory.path(), &|_| ()).await.unwrap();
+    assert_eq!(client.stored_package(&digest).await.unwrap(), Stored::Whole);
+
+    let refusal = pacemaker.node().download_package(&digest, 0).await.map(drop).unwrap_err();
+    assert!(refusal.to_string().contains("pm cluster upgrade"), "{refusal}");
 }
 
 #[tokio::test]

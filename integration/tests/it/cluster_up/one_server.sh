@@ -63,7 +63,10 @@ damage_is_found_and_repaired() {
 
 # The schedule does not wait for its next day.
 new_application_is_backed_up() {
-    mkdir late && echo late >late/index.html && pm deploy late
+    # Its two releases share a large part.
+    mkdir late && head -c 2M /dev/urandom >late/large
+    echo early >late/index.html && pm deploy late
+    echo late >late/index.html && pm deploy late
     until pm cluster backup --check lines | grep -q late; do sleep 0.2; done
 }
 
@@ -121,6 +124,8 @@ lines_restore_the_cluster() {
     pm up --minimal two --restore lines --yes
     pm cluster backup --check lines
     pm cluster status | grep 'All is well'
+    pm release promote late 1
+    [ "$(pm run late -- cat index.html large | sha256sum)" = "$({ echo early && cat late/large; } | sha256sum)" ]
 }
 
 protection_continues() {

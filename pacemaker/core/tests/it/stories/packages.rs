@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use common::digest::Digest;
+use common::digest::{Digest, PackageReference};
 use common::id::WorkspaceStub;
+use common::parts::PartList;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, CommitPackage, CreateToken, Deploy, ForgetPackages, RejectionCode};
+use pacemaker_core::command::{
+    Command, CommitPackage, CommitParts, CreateToken, Deploy, ForgetPackages, Outcome, RejectionCode,
+};
 use pacemaker_core::invariants;
 use pacemaker_core::limits::PACKAGE_GRACE;
 use pacemaker_core::packages::stored::unused_packages;
@@ -90,6 +93,68 @@ fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() 
         assert_eq!(may_use(&deployed), may_use_deployed, "{name}");
         assert_eq!(may_use(&new.digest), may_use_new, "{name}");
     }
+}
+
+#[test]
+fn part_stays_as_long_as_a_needed_or_awaited_list_has_it() {
+    let mut world = World::new(30, 1);
+    let deployed = commit_list(&mut world, &["libraries", "code 1"]);
+    world.apply(&deployment(&deployed)).unwrap();
+    let awaited = commit_list(&mut world, &["libraries", "code 2"]);
+    let unused_part = package("code 2").digest;
+    assert!(unused_packages(&world.state, world.now).is_empty());
+
+    world.now = later(world.now.after(PACKAGE_GRACE));
+    assert_eq!(unused_packages(&world.state, world.now), BTreeSet::from([awaited.clone(), unused_part.clone()]));
+    let digests = BTreeSet::from([unused_part, package("libraries").digest]);
+    world.apply(&Command::ForgetPackages(ForgetPackages { digests })).unwrap();
+
+    assert!(!world.state.has_package(&awaited), "a list does not outlive its part");
+    assert_eq!(world.state.parts_of(&deployed).iter().filter(|part| world.state.has_package(part)).count(), 2);
+    assert_eq!(invariants::invariants(&world.state), Vec::<String>::new());
+}
+
+#[test]
+fn list_with_a_missing_part_or_another_list_is_refused() {
+    let mut world = World::new(30, 1);
+    let digest = commit_list(&mut world, &["code"]);
+    let nested = PackageReference { digest, size: 4 };
+
+    for (parts, code) in [
+        (vec![package("missing")], RejectionCode::PackageNotFound),
+        (vec![nested], RejectionCode::Invalid),
+        (Vec::new(), RejectionCode::Invalid),
+    ] {
+        let refusal = world.apply(&Command::CommitParts(CommitParts { list: PartList { parts } })).unwrap_err();
+
+        assert_eq!(refusal.code, code);
+    }
+}
+
+#[test]
+fn part_keeps_its_time_only_while_each_release_has_it() {
+    let mut world = World::new(30, 1);
+
+    let times = ["first", "second", "first"].map(|code| {
+        world.now = world.now.after(Span::seconds(1));
+        let source = commit_list(&mut world, &["libraries", code]);
+        let Ok(Outcome::Job { job, application, version }) = world.apply(&deployment(&source)) else {
+            panic!("a deployment makes a job");
+        };
+        world.finish(job);
+        world.state.applications()[&application].versions[&version].part_times.clone()
+    });
+
+    assert!(times.iter().all(|release| release[0] == times[0][0]), "{times:?}");
+    assert!(times[0][1] < times[1][1] && times[1][1] < times[2][1], "{times:?}");
+}
+
+/// Uploads parts with these contents, and returns the digest of their list.
+fn commit_list(world: &mut World, contents: &[&str]) -> Digest {
+    let list = PartList { parts: contents.iter().map(|content| world.upload(content)).collect() };
+    let digest = list.reference().digest;
+    world.apply(&Command::CommitParts(CommitParts { list })).unwrap();
+    digest
 }
 
 fn later(time: Timestamp) -> Timestamp {
