@@ -95,6 +95,10 @@ pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
 /// The installation to which tests upgrade the system's PostgreSQL.
 pub const POSTGRES_17: Need =
     new("PostgreSQL 17 and an older one", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/postgresql-17"));
+/// The directory with MySQL, and with MariaDB of the next Debian.
+pub const OTHER_MYSQL_SERVERS: Need = new("MySQL and a newer MariaDB", "scripts/install-test-tools --soak", || {
+    existing_path("/opt/paasmaker-tests/mysql-servers")
+});
 /// The builder of Dockerfiles, as a node fetches it.
 pub const BUILDKIT: Need = new("BuildKit", INSTALL_SCRIPT, || find_in_cache("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.

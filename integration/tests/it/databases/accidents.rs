@@ -1,7 +1,8 @@
-//! Engines × accidents × ways back. After each row, the engine's own dump must be the same as before the accident.
+//! Engines × accidents × ways back. After each row, the engine's own checksums and catalog must be as before.
 //!
 //! `accidents/steps.sh` has the steps. Each engine's file lists the differences that it accepts.
 
+mod engines;
 mod postgres;
 
 use std::fs;

@@ -28,3 +28,19 @@ works() { evaluate 'assert db.orders.find_one()'; }
 
 dropped() { evaluate 'client.drop_database("app")'; }
 damage() { echo damaged >"$(find "$1"/*/mongodb -name WiredTiger.wt)"; }
+harm() { evaluate 'db.recent.drop(); db.junk.insert_one({})'; }
+
+# The server has no transactions, so the first of two counters may be one ahead.
+prepare_writes() { evaluate 'for name in "az": db[name].insert_one({"count": 0})'; }
+write() {
+    evaluate 'while not db.stop.find_one():
+    for name in "az": db[name].update_one({}, {"$inc": {"count": 1}})' &
+    eventually test -e stop
+    evaluate 'db.stop.insert_one({})'
+    wait
+}
+count_writes() { evaluate 'print(db.z.find_one()["count"])'; }
+keeps_invariant() {
+    evaluate 'assert db.a.find_one()["count"] - db.z.find_one()["count"] in (0, 1)'
+    prints 'are of one moment' cat backup.log
+}
