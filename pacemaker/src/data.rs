@@ -237,10 +237,14 @@ impl BackupRunner {
         reports.is_ok_and(|reports| reports.hearts.values().all(|heart| heart.report.protocol.supports(feature)))
     }
 
-    /// Adds a line to the log of an order's job.
+    /// Adds a line to the log of an order's job. For an undelete, a preview or a publication, users follow the job of
+    /// the deployment instead, so that job gets the line too.
     async fn log(&self, due: &DueOrder, line: &str) {
-        let job = |state: &State| job_of_order(state, due.application, &due.service, Some(due.order.order));
-        if let Some(job) = self.context.read(job) {
+        let jobs = self.context.read(|state| {
+            let own_job = job_of_order(state, due.application, &due.service, Some(due.order.order));
+            [own_job, state.transfers().get(&due.application).map(|transfer| transfer.job)]
+        });
+        for job in jobs.into_iter().flatten() {
             self.logs.add_line(job, &format!("{line}\n")).await;
         }
     }
