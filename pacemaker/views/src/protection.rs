@@ -17,8 +17,11 @@ use common::user::UserName;
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, UseApproval};
 use pacemaker_core::limits::PROTECTED_PERIOD;
+use pacemaker_core::lookups::copies;
 use pacemaker_core::protection::approvals;
-use pacemaker_core::protection::plan::services_without_backups;
+use pacemaker_core::protection::plan::{
+    GapHandling, PointDepth, PointGap, PointPlan, PointRequest, services_without_backups,
+};
 use pacemaker_core::records::users::Scope;
 
 /// The application itself, or its owner if it is a managed server, provided that it is protected.
@@ -70,6 +73,29 @@ pub fn protection_view(state: &State, id: ApplicationId, now: Timestamp) -> Resu
         uncovered: services_without_backups(state, application),
         unkept: BTreeSet::new(),
     })
+}
+
+/// The warnings of the backups in a point, as its gaps. Other programs must not get a file that the point lacks
+/// without an approval.
+pub fn gaps_of_backups(state: &State, request: &PointRequest, plan: &PointPlan) -> Vec<PointGap> {
+    let mut gaps = Vec::new();
+    for (service, number) in &plan.services {
+        let backups = copies::backups_of(state, request.application, service);
+        let Some(backup) = backups.and_then(|backups| backups.kept.iter().find(|kept| Some(kept.number) == *number))
+        else {
+            continue;
+        };
+
+        for warning in backup.warnings() {
+            let may_lose_file = warning.file.is_some() && request.depth == PointDepth::Exact;
+            gaps.push(PointGap {
+                service: Some(service.clone()),
+                reason: format!("its point would have a backup of `{service}` with a warning: {}", warning.message),
+                handling: if may_lose_file { GapHandling::Wait } else { GapHandling::Warn },
+            });
+        }
+    }
+    gaps
 }
 
 /// True if an open request would make this user an approver.

@@ -12,6 +12,7 @@ use pacemaker_core::command::{Command, MakePoint, MarkPoint};
 use pacemaker_core::limits::WAITING_REQUEST_TTL;
 use pacemaker_core::protection::marks::plan_mark;
 use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointPlan, PointRequest, plan_point};
+use pacemaker_views::protection::gaps_of_backups;
 use tokio::time::{Instant, timeout_at};
 
 use crate::http::Api;
@@ -51,7 +52,9 @@ impl PointMaker<'_> {
         let owns_definition = self.owns_definition();
         self.api.read(|state| {
             if owns_definition {
-                plan_point(state, &self.request, now)
+                let mut plan = plan_point(state, &self.request, now);
+                plan.gaps.extend(gaps_of_backups(state, &self.request, &plan));
+                plan
             } else {
                 plan_mark(state, self.request.application, now)
             }

@@ -2,6 +2,7 @@
 
 use common::api::backups::{BackupWarning, FileConsistency};
 use common::application::ServiceSpec;
+use common::digest::Digest;
 use common::id::{JobId, NodeId, ServiceName};
 use common::job::JobState;
 use common::manifest::service::FILESYSTEM;
@@ -11,15 +12,18 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::lookups::copies;
+use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointRequest, plan_point};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_views::data::backups::failing::problems_of_backups;
 use pacemaker_views::data::obstacles;
+use pacemaker_views::protection::gaps_of_backups;
 use pacemaker_views::routes::table;
 
 use super::MAIN;
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, runs_on, shop};
 use super::nodes::silence;
+use super::protection::protect;
 use crate::world::{Behaviour, World};
 
 /// An application with the directories `db` and `more`, and a set of backups. Returns its node too.
@@ -186,6 +190,23 @@ fn back_up_with(world: &mut World, consistency: FileConsistency, warnings: Vec<B
     let reading = Some(BackupReadInfo { began: world.now, consistency: Some(consistency), warnings });
     let record = RecordBackup { reading, ..RecordBackup::of(&backups::pending_orders(&world.state)[0], stored) };
     world.apply(&Command::RecordBackup(record)).unwrap();
+}
+
+#[test]
+fn point_whose_backup_lacks_a_file_needs_an_approval_before_other_code() {
+    let (mut world, _) = backed_up();
+    protect(&mut world, SHOP);
+    let unreadable = BackupWarning { file: Some("private".to_owned()), message: "`private` is left out.".to_owned() };
+    back_up_with(&mut world, FileConsistency::Frozen(Span(5)), vec![unreadable, BackupWarning::new("It is odd.")]);
+
+    let handling = |depth| {
+        let request = PointRequest { application: SHOP, depth, id: Digest::of(b"request"), disk: None };
+        let gaps = gaps_of_backups(&world.state, &request, &plan_point(&world.state, &request, world.now));
+        Vec::from_iter(gaps.iter().map(|gap| gap.handling))
+    };
+
+    assert_eq!(handling(PointDepth::Exact), [GapHandling::Wait, GapHandling::Warn]);
+    assert_eq!(handling(PointDepth::Recent), [GapHandling::Warn; 2]);
 }
 
 #[test]
