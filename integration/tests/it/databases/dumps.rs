@@ -262,6 +262,23 @@ async fn rows_of_a_table_that_cannot_be_created_are_restored_as_text() -> Result
     Ok(())
 }
 
+/// F2
+#[tokio::test]
+async fn partitioned_table_with_an_orphan_is_restored_and_refuses_new_orphans() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let dump = "-- PostgreSQL database dump\nCREATE TABLE public.shops (id int PRIMARY KEY);\n\
+        CREATE TABLE public.sales (shop int) PARTITION BY LIST (shop);\n\
+        CREATE TABLE public.all_sales PARTITION OF public.sales DEFAULT;\nCOPY public.all_sales (shop) FROM stdin;\n\
+        1\n\\.\nALTER TABLE public.sales\n    ADD CONSTRAINT known FOREIGN KEY (shop) REFERENCES public.shops(id);\n\
+        -- PostgreSQL database dump complete\n";
+
+    Databases::new("pgsql", &server).client(&["restore", "--database", "next"], dump.as_bytes()).await?;
+
+    assert_eq!(psql(&server, ("app", "next"), "TABLE sales").await?, "1\n");
+    assert!(psql(&server, ("app", "next"), "INSERT INTO sales VALUES (2)").await.is_err());
+    Ok(())
+}
+
 /// F1
 #[tokio::test]
 async fn postgres_restore_needs_no_lock_for_each_table() -> Result<()> {

@@ -29,7 +29,7 @@ struct FailedStatement {
 }
 
 /// What became of a failed statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum FailureOutcome {
     Missing,
@@ -38,6 +38,8 @@ enum FailureOutcome {
     /// The rows are still in the table in which they were waiting.
     SetAside,
     NotValid,
+    /// A foreign key is `NOT VALID` in each partition, but their parent lacks it.
+    NotValidInPartitions,
     /// Policies may have hidden rows from the refresh of a materialized view.
     HiddenRows,
     LeftOut,
@@ -83,7 +85,10 @@ impl RestoreReport {
     pub(crate) fn describe_not_valid(&self) -> Option<String> {
         let count = self.not_valid_count;
         let subject = if count == 1 { "constraint becomes" } else { "constraints become" };
-        let first = summarize(self.failures.iter().filter(|failure| failure.outcome == FailureOutcome::NotValid));
+        let is_not_valid = |failure: &&FailedStatement| {
+            matches!(failure.outcome, FailureOutcome::NotValid | FailureOutcome::NotValidInPartitions)
+        };
+        let first = summarize(self.failures.iter().filter(is_not_valid));
         (count > 0).then(|| format!("{count} {subject} NOT VALID: {first}"))
     }
 }
@@ -97,6 +102,9 @@ impl FailedStatement {
             FailureOutcome::NotComputed => "failed, so the table's generated columns are now ordinary and empty",
             FailureOutcome::SetAside => "failed, so the rows stay in the table that this statement reads",
             FailureOutcome::NotValid => "warning: a constraint is now NOT VALID, and only checks new and changed rows",
+            FailureOutcome::NotValidInPartitions => {
+                "warning: a foreign key is now NOT VALID in each partition, and new partitions will lack it"
+            }
             FailureOutcome::HiddenRows => "warning: refresh your materialized views, because one may lack rows",
             // The statement could have the password of a foreign server.
             FailureOutcome::LeftOut => return format!("note: left out: {error}"),

@@ -180,10 +180,63 @@ BEGIN
   END IF;
 END $$;
 
+-- A generated column may have read a table whose rows were still waiting, or its own table. Rows with such a value are
+-- stored again, because an `UPDATE` only computes a column if it sets what that column reads.
+CREATE PROCEDURE pg_temp.pm_recompute() LANGUAGE plpgsql AS $$
+DECLARE
+  -- One column may read another. But a function that never returns the same twice would rewrite its table forever.
+  rounds_max CONSTANT int := 5;
+  columns oid[] := ARRAY(
+    SELECT d.oid FROM pg_attribute JOIN pg_attrdef d ON (adrelid, adnum) = (attrelid, attnum) JOIN pg_class c ON c.oid = attrelid
+    WHERE attgenerated = 's' AND relkind = 'r' AND pg_temp.pm_may_change(adbin));
+  column_id oid;
+  generated record;
+  changed bigint;
+  has_changed boolean;
+BEGIN
+  FOR round IN 1..least(cardinality(columns), rounds_max) LOOP
+    has_changed := false;
+    FOREACH column_id IN ARRAY columns LOOP
+      SELECT adrelid::regclass AS relation, attname, format_type(atttypid, atttypmod) AS type,
+        pg_get_expr(adbin, adrelid) AS expression,
+        (SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute
+          WHERE attrelid = adrelid AND attnum > 0 AND NOT attisdropped AND attgenerated = '') AS sources
+      INTO generated FROM pg_attrdef d JOIN pg_attribute ON (adrelid, adnum) = (attrelid, attnum) WHERE d.oid = column_id;
+      CONTINUE WHEN generated.sources IS NULL;
+
+      BEGIN
+        EXECUTE format(
+          'WITH outdated AS (DELETE FROM ONLY %1$s WHERE %2$I::text IS DISTINCT FROM (%3$s)::%4$s::text RETURNING *) '
+          'INSERT INTO %1$s (%5$s) OVERRIDING SYSTEM VALUE SELECT %5$s FROM outdated',
+          generated.relation, generated.attname, generated.expression, generated.type, generated.sources);
+        GET DIAGNOSTICS changed = ROW_COUNT;
+        has_changed := has_changed OR changed > 0;
+      EXCEPTION WHEN OTHERS OR assert_failure THEN
+        -- Users run the statements of the report, and by then a `DELETE` would meet foreign keys.
+        INSERT INTO pm_tasks (stage, kind, statement, outcome, error)
+        VALUES ('rows', 'required', format('SELECT %s FROM %s;', generated.expression, generated.relation), 'missing', SQLERRM);
+        columns := array_remove(columns, column_id);
+      END;
+      COMMIT;
+    END LOOP;
+    EXIT WHEN NOT has_changed;
+  END LOOP;
+END $$;
+
 -- Runs everything that follows the rows. Delayed rows may need indexes, but must not meet triggers or foreign keys.
 CREATE PROCEDURE pg_temp.pm_after_rows() LANGUAGE plpgsql AS $$
+DECLARE
+  has_late_rows boolean;
 BEGIN
+  CALL pg_temp.pm_run('rows', 'definitions');
+  CALL pg_temp.pm_recompute();
+
+  has_late_rows := EXISTS (SELECT FROM pm_tasks WHERE stage = 'rows' AND outcome IS NULL);
   CALL pg_temp.pm_run('indexes', 'rows');
+  IF has_late_rows THEN
+    CALL pg_temp.pm_recompute();
+  END IF;
+
   CALL pg_temp.pm_run('rules', 'rules');
   CALL pg_temp.pm_run('privileges', 'privileges');
 END $$;

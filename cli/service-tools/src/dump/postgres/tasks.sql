@@ -22,7 +22,7 @@ CREATE TEMPORARY TABLE pm_tasks (
   error text
 );
 
--- Returns the error of a statement, or nulls. A full disk or a cancellation ends the restore.
+-- Returns the error of a statement, or nulls. A null statement fails. A full disk or a cancellation ends the restore.
 CREATE FUNCTION pg_temp.pm_execute(statement text, OUT code text, OUT error text) LANGUAGE plpgsql AS $$
 BEGIN
   EXECUTE statement;
@@ -45,6 +45,15 @@ BEGIN
   END IF;
 END $$;
 
+-- Before version 18, a foreign key of a partitioned table cannot be NOT VALID, but those of its partitions can. Returns
+-- the statements that add them, or null for any other constraint.
+CREATE FUNCTION pg_temp.pm_for_partitions(statement text) RETURNS text LANGUAGE sql AS $$
+  SELECT string_agg(format('ALTER TABLE %s %s NOT VALID;', relid, parts[2]), ' ')
+  FROM regexp_match(statement, '^ALTER TABLE ([^[:cntrl:]]+)[[:cntrl:]]+ *(ADD CONSTRAINT .* FOREIGN KEY .*);$') AS parts,
+    pg_partition_tree(to_regclass(CASE WHEN parts[1] NOT LIKE 'ONLY %' THEN parts[1] END))
+  WHERE isleaf
+$$;
+
 -- Does what remains to be done for a task that has failed, and returns its outcome.
 CREATE FUNCTION pg_temp.pm_fall_back(task pm_tasks, code text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
@@ -56,6 +65,9 @@ BEGIN
     IF (pg_temp.pm_execute(rtrim(task.statement, ';') || ' NOT VALID')).code IS NULL THEN
       RETURN 'not_valid';
     END IF;
+    IF (pg_temp.pm_execute(pg_temp.pm_for_partitions(task.statement))).code IS NULL THEN
+      RETURN 'not_valid_in_partitions';
+    END IF;
   END IF;
 
   IF task.kind = 'refresh' AND code = '42501' THEN
@@ -65,7 +77,7 @@ BEGIN
   END IF;
 
   IF task.kind = 'rows' THEN
-    IF task.fallback IS NOT NULL AND (pg_temp.pm_execute(task.fallback)).code IS NULL THEN
+    IF (pg_temp.pm_execute(task.fallback)).code IS NULL THEN
       RETURN 'not_computed';
     END IF;
     RETURN 'set_aside';
@@ -89,8 +101,9 @@ BEGIN
     IF result.code IS NULL THEN
       DELETE FROM pm_tasks WHERE id = task.id;
       has_progressed := true;
-    -- These classes of errors mean that an object does not exist, or that a materialized view is not filled.
-    ELSIF is_last_chance OR left(result.code, 2) NOT IN ('3F', '42', '55') THEN
+    -- These classes of errors mean that an object does not exist, or that a materialized view is not filled. Rows can
+    -- fail in any way while they lack other rows.
+    ELSIF is_last_chance OR (left(result.code, 2) NOT IN ('3F', '42', '55') AND last_stage <> 'rows') THEN
       fallen_back := pg_temp.pm_fall_back(task, result.code);
       UPDATE pm_tasks SET outcome = fallen_back, error = result.error WHERE id = task.id;
     END IF;
@@ -121,7 +134,7 @@ CREATE FUNCTION pg_temp.pm_report(listed_max int) RETURNS json LANGUAGE sql AS $
   )
   SELECT json_build_object(
     'missing_count', (SELECT count(*) FROM failed WHERE is_missing),
-    'not_valid_count', (SELECT count(*) FROM failed WHERE outcome = 'not_valid'),
+    'not_valid_count', (SELECT count(*) FROM failed WHERE starts_with(outcome, 'not_valid')),
     'failed_count', (SELECT count(*) FROM failed),
     'failures', ARRAY(SELECT to_json(failed) FROM failed ORDER BY is_missing DESC, outcome = 'left_out', id LIMIT listed_max))
 $$;

@@ -43,6 +43,11 @@ CREATE TABLE a_prices (
   gross numeric NOT NULL GENERATED ALWAYS AS (gross(net)) STORED, "$pm$ odd, name" text DEFAULT E'$pm$ :name \\ \n ');
 INSERT INTO a_prices (net) VALUES (100);
 CREATE TRIGGER closed BEFORE INSERT ON a_prices FOR EACH ROW EXECUTE FUNCTION refuse();
+CREATE FUNCTION price() RETURNS numeric IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT gross FROM aged.a_prices); END';
+CREATE TABLE a_carts (count int, sum numeric(8, 1) GENERATED ALWAYS AS (count * price()) STORED);
+CREATE TABLE a_orders (count int, sum numeric NOT NULL GENERATED ALWAYS AS (count * price()) STORED);
+INSERT INTO a_carts VALUES (2);
+INSERT INTO a_orders VALUES (3);
 CREATE MATERIALIZED VIEW z_total AS SELECT sum(net) FROM a_prices;
 CREATE FUNCTION total() RETURNS numeric LANGUAGE sql AS 'SELECT sum FROM aged.z_total';
 CREATE MATERIALIZED VIEW a_report AS SELECT total();
