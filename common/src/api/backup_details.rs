@@ -1,5 +1,7 @@
 //! Details of a backup: its set, why it was made, and how it may differ from the data.
 
+use std::path::Path;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -75,9 +77,9 @@ impl BackupWarning {
         Self { file: None, message: message.into() }
     }
 
-    /// True if this warning is, or may be, about `file`.
+    /// True if this warning is, or may be, about `file` or one of its directories.
     pub fn may_concern(&self, file: &str) -> bool {
-        self.file.as_deref().is_some_and(|own| own == file || own == Self::OTHER_FILES)
+        self.file.as_deref().is_some_and(|own| own == Self::OTHER_FILES || Path::new(file).starts_with(own))
     }
 }
 

@@ -47,6 +47,9 @@ impl BackupRunner {
         if let Some(backup) = due.order.source() {
             if !self.is_loaded(due) {
                 transfer.admit().await?;
+                for warning in backup.warnings() {
+                    self.log(due, &format!("the backup has a warning: {}", warning.message)).await;
+                }
             }
             if !keeps_replaced && transfer.has_client() {
                 self.feed_backup(attempt, &["restore"], backup).await?;

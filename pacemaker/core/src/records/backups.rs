@@ -96,15 +96,22 @@ impl Backups {
 
     /// The last backup from before a file was damaged or became unreadable.
     pub fn last_sound(&self, file: &str) -> Option<&Backup> {
-        self.ordinary_backups().rfind(|backup| !backup.warnings().iter().any(|warning| warning.may_concern(file)))
+        self.ordinary_backups().rfind(|backup| !backup.may_lack(file))
+    }
+
+    /// The numbers of the last sound backups of the files that may be bad in `newest`. It need not name them: a file
+    /// can disappear in a list that is too long, or in a directory that has become unreadable.
+    pub(crate) fn sound_before(&self, newest: &Backup) -> BTreeSet<u64> {
+        let files = self.kept.iter().flat_map(Backup::warnings).filter_map(|warning| warning.file.as_deref());
+        let sound = files.filter(|file| newest.may_lack(file)).filter_map(|file| self.last_sound(file));
+        sound.map(|backup| backup.number).collect()
     }
 
     /// The numbers of the backups that no limit may drop: the last one that passed a full test, and the last sound one
     /// for each file that is bad in the newest backup.
     pub fn irreplaceable(&self) -> BTreeSet<u64> {
-        let warnings = self.ordinary_backups().next_back().map(Backup::warnings).unwrap_or_default();
-        let sound = warnings.iter().filter_map(|warning| self.last_sound(warning.file.as_deref()?));
-        sound.map(|backup| backup.number).chain(self.last_good()).collect()
+        let sound = self.ordinary_backups().next_back().map(|newest| self.sound_before(newest));
+        sound.into_iter().flatten().chain(self.last_good()).collect()
     }
 }
 
@@ -168,6 +175,11 @@ impl Backup {
     /// The ways in which the backup differs from the data.
     pub fn warnings(&self) -> &[BackupWarning] {
         self.reading.as_ref().map(|reading| reading.warnings.as_slice()).unwrap_or_default()
+    }
+
+    /// True if the backup may have no sound version of a file.
+    fn may_lack(&self, file: &str) -> bool {
+        self.warnings().iter().any(|warning| warning.may_concern(file))
     }
 
     /// The time of its data. A large backup is complete much later.

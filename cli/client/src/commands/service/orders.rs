@@ -155,6 +155,13 @@ pub(super) fn warn_before_restore(
     }
 }
 
+/// Repeats the warnings of a backup that is about to be restored.
+pub(super) fn warn_about_backup(connection: &Connection, backup: &BackupView) {
+    for warning in &backup.warnings {
+        connection.warn(format!("backup {}: {}", backup.number, printable(&warning.message)));
+    }
+}
+
 /// Orders a restore, and returns the service as it is afterwards.
 pub(crate) async fn run_restore(
     connection: &Connection,

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::orders::{
     ApplicationService, RestoreTarget, ServiceRef, describe_time, make_temporary, restored_data, run_restore,
-    wait_until, warn_before_restore,
+    wait_until, warn_about_backup, warn_before_restore,
 };
 use super::recover;
 use crate::connection::Connection;
@@ -66,6 +66,9 @@ impl DataSource<'_> {
             Moment::Present => (None, None),
         };
 
+        if let Some(backup) = backup {
+            warn_about_backup(connection, backup);
+        }
         let own_backup = if self.service.application.id == target.application.id { backup } else { None };
         warn_before_restore(connection, &target.service, own_backup, data_time);
     }

@@ -10,7 +10,8 @@ use common::id::ApplicationName;
 use futures_util::future::{join_all, try_join_all};
 
 use super::orders::{
-    ServiceRef, describe_newest, describe_restore, follow, show_job, wait_for_backup, warn_before_restore,
+    ServiceRef, describe_newest, describe_restore, follow, show_job, wait_for_backup, warn_about_backup,
+    warn_before_restore,
 };
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
@@ -66,6 +67,7 @@ pub(super) async fn restore(
     let action = format!("restore the services of `{name}`");
 
     for (service, backup) in backups_of_set(&application, set) {
+        warn_about_backup(connection, backup);
         warn_before_restore(connection, service, Some(backup), Some(backup.data_time()));
     }
     if !is_confirmed {

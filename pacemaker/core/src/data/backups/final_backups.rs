@@ -59,18 +59,24 @@ pub fn awaited_backups(application: &Application) -> impl Iterator<Item = &Servi
         .filter_map(|(service, backups)| backups.wanted.as_ref()?.is_final_backup().then_some(service))
 }
 
-/// The backups that outlive their service: the newest backup, and the backups from earlier deletions. Deleting a
-/// new, empty service must not drop the backup of its predecessor.
+/// The backups that outlive their service: the newest backup, the last sound ones of its bad files, and the backups
+/// from earlier deletions. Deleting a new, empty service must not drop the backup of its predecessor.
 fn surviving_backups(backups: &Backups, now: Timestamp) -> Vec<Backup> {
     let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
     let newest = backups.kept.iter().rfind(|backup| backup.expires.is_none() || is_final(backup));
-    let newest_as_final = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
-        occasion: Some(BackupReason::Deletion),
-        expires: Some(now.after(REPLACED_DATA_KEPT)),
-        ..backup.clone()
-    });
+    let Some(newest) = newest else { return Vec::new() };
+    let sound = backups.sound_before(newest);
 
-    backups.kept.iter().filter(|backup| is_final(backup)).cloned().chain(newest_as_final).collect()
+    let mut surviving = Vec::new();
+    for backup in &backups.kept {
+        if is_final(backup) {
+            surviving.push(backup.clone());
+        } else if backup.number == newest.number || sound.contains(&backup.number) {
+            let expires = Some(now.after(REPLACED_DATA_KEPT));
+            surviving.push(Backup { occasion: Some(BackupReason::Deletion), expires, ..backup.clone() });
+        }
+    }
+    surviving
 }
 
 /// Orders a backup of each service of an application that is about to be deleted.

@@ -232,8 +232,13 @@ fn last_backup_in_which_a_file_was_sound_stays_until_the_file_is_repaired() {
     let problems = problems_of_backups(&world.state, world.now).join("\n");
     assert!(problems.contains("`site.db` is bad. Backup 4 is from before that, and is kept."), "{problems}");
 
+    for _ in 0..9 {
+        back_up(&mut world, &["another.db", BackupWarning::OTHER_FILES]);
+    }
+    assert_eq!(oldest(&world), [2, 4], "the files are still bad, but no longer named");
+
     back_up(&mut world, &[]);
-    assert_eq!(oldest(&world), [8, 9]);
+    assert_eq!(oldest(&world), [17, 18]);
 }
 
 #[test]
