@@ -96,8 +96,11 @@ pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swa
     let outgoing = if incoming.is_some() { functions::dump(client)? } else { None };
     let [incoming_key, outgoing_key] = [&from, &replaced].map(|set| functions::key(set));
     if let (Some(incoming), Some(outgoing)) = (&incoming, &outgoing) {
+        // A transaction is not undone if a command fails, so try the new functions before any key is renamed.
+        client.transaction(&[functions::replace_all(incoming), functions::replace_all(outgoing)])?;
+
         commands.push(vec![b"SET", outgoing_key.as_bytes(), outgoing]);
-        commands.push(vec![functions::COMMAND, b"RESTORE", incoming, b"FLUSH"]);
+        commands.push(functions::replace_all(incoming));
         commands.push(vec![b"DEL", incoming_key.as_bytes()]);
     }
 

@@ -51,3 +51,8 @@ pub(super) fn read(input: &mut impl BufRead, word_count: u64) -> io::Result<Vec<
 pub(super) fn add(client: &mut RespClient, payload: &[u8]) -> io::Result<()> {
     client.execute(&[COMMAND, b"RESTORE", payload, b"REPLACE"])
 }
+
+/// The command that replaces all live functions. If it fails, they stay as they are.
+pub(super) fn replace_all(payload: &[u8]) -> Vec<&[u8]> {
+    vec![COMMAND, b"RESTORE", payload, b"FLUSH"]
+}

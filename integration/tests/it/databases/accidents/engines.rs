@@ -54,7 +54,7 @@ mod soak {
 
     #[tokio::test]
     async fn redis_takes_each_way_back() -> Result<()> {
-        check("redis", "create; take download clone undelete point").await
+        check("redis", "create; damaged_functions_change_nothing; take download clone undelete point").await
     }
 
     #[tokio::test]

@@ -53,3 +53,9 @@ keeps_invariant() {
     commands 'LRANGE jobs'{0..3}' 0 -1' | sort -n | diff <(seq 200) - >&2
     if grep warning backup.log >&2; then false; fi
 }
+
+damaged_functions_change_nothing() {
+    printf '%s\r\n' '*4' '$8' FUNCTION '$7' RESTORE '$3' bad '$7' REPLACE >damaged
+    if pm service restore redis db --file damaged --yes; then false; fi
+    has_everything
+}
