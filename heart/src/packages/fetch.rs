@@ -69,6 +69,8 @@ pub(crate) struct Packages {
     needed: Mutex<BTreeSet<Digest>>,
     /// Held while copying with little disk space left: two copies would both rely on the same free space.
     low_space_lock: Mutex<()>,
+    /// Held while removing packages. A caller that waits for it finds the space that the removal has freed.
+    eviction_lock: Mutex<()>,
     /// Held while adding to the record of the parts that a package uses.
     uses_lock: Mutex<()>,
     /// True once the disk has failed to write something.
@@ -140,6 +142,7 @@ impl Packages {
             leases: Mutex::default(),
             needed: Mutex::default(),
             low_space_lock: Mutex::default(),
+            eviction_lock: Mutex::default(),
             uses_lock: Mutex::default(),
             unflushed: AtomicBool::new(false),
         })
@@ -266,15 +269,21 @@ impl Packages {
 
     /// Checks that this many bytes fit, after removing unused packages if necessary. Blocks.
     fn free_space(&self, space: &DiskSpace, needed: u64) -> Result<(), Failure> {
+        self.drop_caches(space, needed);
         if space.check(needed).is_ok() {
             return Ok(());
         }
 
-        self.evict_or_warn();
-        let missing = || needed.saturating_sub(space.available());
-        layers::prune(&self.directories.all_layers(), missing());
-        crate::instances::keep::retained::prune(&self.directories, &[], missing());
+        crate::instances::keep::retained::prune(&self.directories, &[], needed.saturating_sub(space.available()));
         space.check(needed)
+    }
+
+    /// Removes what can be fetched again, unless this many bytes fit. Blocks.
+    fn drop_caches(&self, space: &DiskSpace, needed: u64) {
+        if space.check(needed).is_err() {
+            self.evict_or_warn();
+            layers::prune(&self.directories.all_layers(), needed.saturating_sub(space.available()));
+        }
     }
 
     /// Checks that this many bytes fit in one of the heart's directories, after removing unused packages if necessary.

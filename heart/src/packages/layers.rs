@@ -76,9 +76,13 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Records that a layer has just been used, and hashes it.
 fn use_and_hash(path: &Path) -> io::Result<Hasher> {
-    let mut file = File::open(path)?;
+    let file = File::open(path)?;
     file.set_modified(SystemTime::now())?;
+    hash(&file)
+}
 
+/// Hashes the rest of a file.
+pub(super) fn hash(mut file: &File) -> io::Result<Hasher> {
     let mut hasher = Hasher::default();
     let mut buffer = vec![0; READ_BYTES];
     while let count @ 1.. = file.read(&mut buffer)? {

@@ -2,11 +2,13 @@
 //!
 //! All parts go through one layout, so it also refuses a part that writes through a link of another, or repeats its path.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::archive::{Entry, EntryKind};
-use super::extracted::Extracted;
+use super::extracted::{Extracted, needs_single_link};
 use super::layout::Layout;
 use super::{Limits, UnpackError, UnpackSummary, create_or_remove};
 
@@ -61,7 +63,9 @@ fn add(layout: &mut Layout, entry: &Entry, extracted: &Extracted, assembly: &Ass
         EntryKind::Directory => layout.add_directory(path, metadata),
         EntryKind::File { size } => {
             // A link cannot have a time of its own.
-            let may_link = assembly.sharing == Sharing::Link && entry.metadata.has_time();
+            let may_link = assembly.sharing == Sharing::Link
+                && entry.metadata.has_time()
+                && !needs_single_link(Path::new(OsStr::from_bytes(path)));
             if may_link && layout.link_file(path, *size, extracted)? {
                 return Ok(());
             }

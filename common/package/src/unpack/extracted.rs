@@ -140,6 +140,26 @@ impl EntryMetadata {
     }
 }
 
+/// True for a file that programs would refuse if it had several links, so each tree needs a copy. Sandboxes show the
+/// real number of links.
+pub(super) fn needs_single_link(path: &Path) -> bool {
+    /// Debian's cron skips a table with several links.
+    const CRON_TABLES: [&str; 3] = ["etc/crontab", "etc/cron.d", "var/spool/cron"];
+    /// `gunzip` and its relatives refuse to replace such a file.
+    const COMPRESSED: [&str; 3] = ["gz", "xz", "bz2"];
+    /// Compressed assets are served as they are, and there may be thousands.
+    const ASSETS: [&str; 6] = ["js", "mjs", "css", "map", "svg", "html"];
+
+    if CRON_TABLES.iter().any(|table| path.starts_with(table)) {
+        return true;
+    }
+
+    let has_extension = |path: &Path, names: &[&str]| names.iter().any(|name| path.extension() == Some(name.as_ref()));
+    has_extension(path, &COMPRESSED)
+        && !has_extension(&path.with_extension(""), &ASSETS)
+        && !path.starts_with("usr/share")
+}
+
 /// An extracted archive that is being read.
 pub(super) struct Extracted {
     path: PathBuf,
@@ -232,4 +252,19 @@ fn read_bytes(index: &mut impl Read, length: u64) -> io::Result<Vec<u8>> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cron_tables_and_compressed_data_are_not_linked() {
+        for path in ["etc/crontab", "etc/cron.d/backup", "var/spool/cron/crontabs/root", "db/seed.sql.gz", "geo.xz"] {
+            assert!(needs_single_link(Path::new(path)), "{path}");
+        }
+        for path in ["etc/passwd", "static/app.js.gz", "usr/share/doc/apt/changelog.gz", "app.py"] {
+            assert!(!needs_single_link(Path::new(path)), "{path}");
+        }
+    }
 }

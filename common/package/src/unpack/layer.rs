@@ -18,7 +18,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
 use super::archive::{Archive, Entry, EntryKind, EntryOwner};
-use super::extracted::Extracted;
+use super::extracted::{Extracted, needs_single_link};
 use super::{Limits, UnpackError, stream};
 
 /// The prefix of a whiteout: the entry `.wh.NAME` removes `NAME`.
@@ -195,6 +195,7 @@ impl ImageTree {
         created.insert(path.to_owned());
         let location = self.locate(path)?;
         if let (EntryKind::File { .. }, Some(extracted)) = (&entry.kind, extracted)
+            && !needs_single_link(path)
             && location.link(extracted, name)?
         {
             return Ok(None);

@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use common::assignment::{AssignedBuild, PackageReference};
 use common::instance::{Failure, FailureCode};
+use common::parts::PartList;
 use package::{Contents, KnownParts, PackError, Packed, PackedParts, SkippedFile};
 use tokio_util::sync::CancellationToken;
 
@@ -79,14 +80,8 @@ impl Shared {
         let known: KnownParts = host::blocking(move || records::read(&path)).await.unwrap_or_default();
 
         let mut packed = pack_parts(&contents, archives.clone(), known).await?;
-        let missing = until_answered(cancelled, || self.client.store_parts(&packed.list)).await?;
-
-        // The cluster has deleted a part since the last build.
-        if missing.iter().any(|digest| !archives.join(digest.as_str()).exists()) {
-            packed.known.retain(|_, part| !missing.contains(&part.digest));
-            packed = pack_parts(&contents, archives.clone(), packed.known).await?;
-        }
-        if !missing.is_empty() {
+        if !self.upload_parts(&packed.list, &archives, cancelled).await? {
+            packed = pack_parts(&contents, archives.clone(), KnownParts::new()).await?;
             until_answered(cancelled, || self.client.upload_parts(&packed.list, &archives, &|_| {})).await?;
         }
 
@@ -95,6 +90,22 @@ impl Shared {
             tracing::warn!(job = %assigned.job, %error, "could not record the parts of a build: the next one packs all");
         }
         Ok(Packed { reference: list.reference(), left_out })
+    }
+
+    /// Returns false if the cluster lacks a part that was not packed, because it has deleted it since the last build.
+    async fn upload_parts(
+        &self,
+        list: &PartList,
+        archives: &Path,
+        cancelled: &CancellationToken,
+    ) -> Result<bool, Failure> {
+        until_answered(cancelled, || async {
+            match self.client.upload_parts(list, archives, &|_| {}).await {
+                Err(pacemaker_client::Error::File { .. }) => Ok(false),
+                uploaded => uploaded.map(|()| true),
+            }
+        })
+        .await
     }
 }
 

@@ -96,6 +96,7 @@ impl Packages {
     /// Blocks.
     pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, deleted: &[ApplicationId]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
+        let _guard = self.eviction_lock.lock();
         let Unused { packages, mut parts } = self.list_unused(needed)?;
 
         layers::prune(&self.directories.all_layers(), 0);
@@ -128,6 +129,7 @@ impl Packages {
     ///
     /// Blocks.
     pub(super) fn evict_all(&self) -> io::Result<()> {
+        let _guard = self.eviction_lock.lock();
         let needed = self.needed.lock().clone();
         let Unused { packages, parts } = self.list_unused(&needed)?;
         packages.iter().chain(&parts).try_for_each(|digest| self.remove(digest))

@@ -8,7 +8,7 @@
 //! A name is derived from the application, so applications share no files, and cannot tell whether another has the same.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Seek as _};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::cache::{OWNER_FILE, PART_FILE, USES_FILE};
 use super::{FETCHES_MAX, Fetch, Lease, PackageMetadata, Packages, Release, TREE, UnusablePackage, unpack_failure};
 use crate::failure::{disk_failure, failure};
+use crate::packages::layers;
 use crate::records;
 
 /// The file with the [`PartList`] of a package.
@@ -62,7 +63,7 @@ pub(super) struct Layer<'a> {
     pub(super) package: &'a Digest,
     pub(super) application: ApplicationId,
     pub(super) owners: Option<Owners>,
-    /// The name of its file. It is only the application's claim about the content.
+    /// The name of its file, which should be its digest.
     pub(super) blob: &'a str,
 }
 
@@ -180,19 +181,26 @@ impl Packages {
     }
 
     /// Makes sure that a layer is extracted from its file, and keeps it for the caller. `make_room` is called only if
-    /// the layer is new, and returns the limits. Blocks.
+    /// the layer is new, and returns the limits. Returns none if the file does not match its name, because later
+    /// releases would take it for the real layer. Blocks.
     pub(super) fn ensure_layer(
         self: &Arc<Self>,
         layer: &Layer<'_>,
-        blob: &File,
+        mut blob: &File,
         make_room: impl FnOnce() -> Limits,
-    ) -> Result<Lease, UnusablePackage> {
+    ) -> Result<Option<Lease>, UnusablePackage> {
         let owners = layer.owners.map_or_else(String::new, |Owners { root, offset }| format!("{root}+{offset}"));
         let name = Digest::of(format!("{FORMAT} layer {} {} {owners}", layer.application, layer.blob).as_bytes());
         let lease = self.lease(&name);
         self.record_uses(layer.package, vec![name.clone()])?;
         if lease.tree().is_dir() {
-            return Ok(lease);
+            return Ok(Some(lease));
+        }
+
+        let digest = layers::hash(blob)?.finish();
+        blob.rewind()?;
+        if digest.as_str() != layer.blob {
+            return Ok(None);
         }
 
         // The trees of two releases may need the same layer at the same time.
@@ -213,7 +221,7 @@ impl Packages {
         remove_if_present(&partial)?;
 
         match stored {
-            Ok(()) => Ok(lease),
+            Ok(()) => Ok(Some(lease)),
             Err(UnusablePackage::Archive(UnpackError::LimitExceeded { limit, .. }))
                 if is_disk_limit(limit, &limits) =>
             {

@@ -184,7 +184,10 @@ impl ReleaseFiles {
             Sharing::Copy => tree.apply(file),
             Sharing::Link => {
                 let layer = Layer { package: &self.package.digest, application: subject.application_id, owners, blob };
-                tree.apply_extracted(&self.extract_layer(&layer, &file, &space)?.tree())
+                match self.extract_layer(&layer, &file, &space)? {
+                    Some(extracted) => tree.apply_extracted(&extracted.tree()),
+                    None => tree.apply(file),
+                }
             }
         };
         let target = UnpackTarget { root, owners, limits, deployed: package::time_of_deployment(subject) };
@@ -205,14 +208,14 @@ impl ReleaseFiles {
         })
     }
 
-    /// Extracts a layer, unless an earlier release has it too.
-    fn extract_layer(&self, layer: &Layer<'_>, file: &File, space: &DiskSpace) -> Result<Lease, UnpackError> {
+    /// Extracts a layer, unless an earlier release has it too. Returns none if it cannot be shared.
+    fn extract_layer(&self, layer: &Layer<'_>, file: &File, space: &DiskSpace) -> Result<Option<Lease>, UnpackError> {
         let packages = self.packages();
         let path = packages.directories.partial_packages();
         let make_room = || {
-            // The size is only a guess, so the layer is extracted even if this much space cannot be freed.
+            // The size is only a guess, so it costs no retained files, and the layer is extracted in any case.
             let likely_bytes = file.metadata().map_or(0, |metadata| metadata.len()) * LAYER_GROWTH;
-            packages.free_space(space, likely_bytes).ok();
+            packages.drop_caches(space, likely_bytes);
             Limits { total_bytes: Limits::image().total_bytes.min(space.available()), ..Limits::image() }
         };
 

@@ -291,14 +291,24 @@ impl Deploy {
     }
 }
 
-/// The times for the parts of a new source. A part keeps its time if the newest version has it too, so that nodes can
-/// share its files. All other parts get the present, so the time of a file grows whenever its content changes.
+/// The times for the parts of a new source. A part keeps its time if the last deployment had it too, so that nodes can
+/// share its files. All other parts get the present, so the time of a file grows whenever its content changes. Tools
+/// like Cargo rely on that to find out what their cache lacks.
 fn part_times(state: &State, application: &Application, source: &PackageReference, now: Timestamp) -> Vec<Timestamp> {
-    let unchanged: BTreeMap<&Digest, &Timestamp> = match application.versions.values().next_back() {
-        Some(newest) => state.parts_of(&newest.source.digest).iter().zip(&newest.part_times).collect(),
+    let unchanged: BTreeMap<&Digest, &Timestamp> = match last_deployment(application) {
+        Some(last) => state.parts_of(&last.source.digest).iter().zip(&last.part_times).collect(),
         None => BTreeMap::new(),
     };
     state.parts_of(&source.digest).iter().map(|part| unchanged.get(part).map_or(now, |time| **time)).collect()
+}
+
+/// The last version that does not repeat another, in an application that has counted its next version. None if that
+/// version may have been dropped.
+fn last_deployment(application: &Application) -> Option<&Version> {
+    (1..application.last_version)
+        .rev()
+        .map_while(|number| application.versions.get(&VersionNumber(number)))
+        .find(|version| version.repeats.is_none())
 }
 
 fn find_package(state: &State, digest: &Digest) -> Result<PackageReference, Rejection> {

@@ -22,6 +22,7 @@ use pacemaker_core::records::jobs::JobRecord;
 
 use crate::definition::previews;
 use crate::jobs::silence::are_commands_lost;
+use crate::packages::stored::reads_parts;
 use crate::plan_builder::PlanBuilder;
 
 /// Plans the next action for an application's build. A silent builder is replaced.
@@ -80,7 +81,9 @@ fn assign_release_commands(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Op
     let nodes = suitable_nodes::instance_nodes(state, None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let supports_commands = report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
-        supports_commands && suits(&node.node.description, spec)
+        let has_parts = version.package.as_ref().is_some_and(|package| package.digest.is_list());
+        let reads_package = !has_parts || reads_parts(new_plan.reports, node.node.id);
+        supports_commands && reads_package && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
     Some(Action::AssignBuild { job: record.job.id, node: node.node.id, instead_of: record.builder })
@@ -102,6 +105,8 @@ fn assign_builder(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Option<Acti
         let report = new_plan.reports.hearts.get(&node.node.id);
         application.serves.is_none() || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
     });
+
+    let nodes = nodes.filter(|node| !version.source.digest.is_list() || reads_parts(new_plan.reports, node.node.id));
 
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);

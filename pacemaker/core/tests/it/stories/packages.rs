@@ -8,7 +8,7 @@ use common::parts::PartList;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    Command, CommitPackage, CommitParts, CreateToken, Deploy, ForgetPackages, Outcome, RejectionCode,
+    Command, CommitPackage, CommitParts, CreateToken, Deploy, ForgetPackages, Outcome, RejectionCode, Restart, Rollback,
 };
 use pacemaker_core::invariants;
 use pacemaker_core::limits::PACKAGE_GRACE;
@@ -147,6 +147,31 @@ fn part_keeps_its_time_only_while_each_release_has_it() {
 
     assert!(times.iter().all(|release| release[0] == times[0][0]), "{times:?}");
     assert!(times[0][1] < times[1][1] && times[1][1] < times[2][1], "{times:?}");
+}
+
+#[test]
+fn reverted_part_gets_a_new_time_after_a_restart_of_the_release_that_had_it() {
+    let mut world = World::new(30, 1);
+    let deploy = |world: &mut World, code: &str| {
+        world.now = world.now.after(Span::seconds(1));
+        let source = commit_list(world, &["libraries", code]);
+        let Ok(Outcome::Job { job, application, version }) = world.apply(&deployment(&source)) else {
+            panic!("a deployment makes a job");
+        };
+        world.finish(job);
+        (application, world.state.applications()[&application].versions[&version].part_times.clone())
+    };
+    deploy(&mut world, "first");
+    let (application, second) = deploy(&mut world, "second");
+    for command in [Command::Rollback(Rollback { application }), Command::Restart(Restart { application })] {
+        let Ok(Outcome::Job { job, .. }) = world.apply(&command) else { panic!("{command:?} makes a job") };
+        world.finish(job);
+    }
+
+    let (_, reverted) = deploy(&mut world, "first");
+
+    assert_eq!(reverted[0], second[0]);
+    assert!(reverted[1] > second[1], "{reverted:?} after {second:?}");
 }
 
 /// Uploads parts with these contents, and returns the digest of their list.
