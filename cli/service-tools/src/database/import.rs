@@ -77,18 +77,14 @@ pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) ->
         return restore_rows_first(client, RowsFirst::new(rules, purpose), sql);
     }
 
-    // The preamble drops all that the application owns, which would include the functions of the import.
-    let [begin, functions @ ..] = postgres::BEGIN_IMPORT;
-    let begin = format!("{begin}; {preamble}");
-    let commands = [&[begin.as_str()][..], &functions].concat();
-    psql(database, &commands, purpose).run(&mut rules, sql, io::stdout())?;
+    psql(database, &[&format!("BEGIN; {preamble}")], purpose).run(&mut rules, sql, io::stdout())?;
     Ok(RestoreReport::default())
 }
 
 /// `psql`, with the commands that precede the dump. As arguments, they do not change its line numbers.
 fn psql<'a>(database: &'a Database, commands: &[&str], purpose: LoadPurpose) -> Client<'a> {
     let mut program = database.command(database.kind.client.import);
-    for command in [postgres::PREPARE_SESSION].iter().chain(commands) {
+    for command in [postgres::PREPARE_SESSION].iter().chain(commands).chain(&postgres::IMPORT_FUNCTIONS) {
         program.arg(format!("--command={command}"));
     }
     program.arg("--file=-");

@@ -37,8 +37,8 @@ pub(crate) const PREPARE_SESSION: &str = "SET statement_timeout = 0; \
     ('array_nulls', 'on'), ('client_min_messages', 'warning'), ('default_transaction_read_only', 'off'), \
     ('idle_in_transaction_session_timeout', '0'), ('idle_session_timeout', '0'), ('lock_timeout', '60s'), \
     ('transaction_timeout', '0'), ('transform_null_equals', 'off')) AS wanted (name, value) USING (name)";
-/// The commands that begin an import, and define the functions that it calls.
-pub(crate) const BEGIN_IMPORT: [&str; 3] = ["BEGIN", include_str!("postgres/replace.sql"), triggers::FUNCTIONS];
+/// The commands that define the functions of an import.
+pub(crate) const IMPORT_FUNCTIONS: [&str; 2] = [include_str!("postgres/replace.sql"), triggers::FUNCTIONS];
 /// The line with which `pg_dump` and `pg_restore` begin.
 const HEADER: &str = "-- PostgreSQL database dump";
 /// An export has a statement and an empty comment before that line.

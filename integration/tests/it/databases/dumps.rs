@@ -228,6 +228,27 @@ async fn postgres_data_without_triggers_is_imported_and_then_checked() -> Result
     Ok(())
 }
 
+#[tokio::test]
+async fn schema_dump_followed_by_a_data_dump_is_restored_without_its_triggers() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let rows = "ALTER TABLE shops DISABLE TRIGGER closed; BEGIN; INSERT INTO shops VALUES (1, 1);\n\
+        INSERT INTO staff VALUES (1, 1); COMMIT; ALTER TABLE shops ENABLE TRIGGER closed;";
+    psql(&server, SHOP, &format!("{SHOPS_AND_STAFF}{rows}")).await?;
+    let mut file = Vec::new();
+    for part in ["--schema-only", "--data-only"] {
+        let mut dump = Command::new("pg_dump");
+        dump.args([part, "--disable-triggers", &format!("postgres://app@127.0.0.1:{}/shop", server.port)]);
+        dump.env("PGPASSWORD", PASSWORD);
+        file.extend(run_with_input(dump, b"").await?);
+    }
+    let databases = Databases::new("pgsql", &server);
+
+    databases.client(&["restore", "--database", "next"], &file).await?;
+
+    ensure!(databases.export(&["--database", "next"]).await? == databases.export(&[]).await?, "the data differs");
+    Ok(())
+}
+
 /// F12
 #[tokio::test]
 async fn view_of_an_unavailable_extension_is_left_out_of_an_import() -> Result<()> {

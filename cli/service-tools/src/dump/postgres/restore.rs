@@ -8,6 +8,8 @@
 //! Each statement has its own transaction, because one transaction can lock only some thousand tables and indexes. The
 //! server runs each as a task (`tasks.sql`), whose failure ends up in the report, and does not stop the others.
 //! `rows.sql` takes care of whatever could refuse a row. Only rows that cannot be read at all end the restore.
+//!
+//! Whatever follows the dump in its file, such as another dump with the data, is imported into the finished database.
 
 use common::api::backups::TestDepth;
 
@@ -26,21 +28,55 @@ const IMMEDIATE_STATEMENTS: [&str; 4] =
     ["SET ", "SELECT PG_CATALOG . LO_CREATE ", "SELECT PG_CATALOG . LOWRITE ", "SELECT PG_CATALOG . LO_UNLINK "];
 const INDEX_STATEMENTS: [&str; 3] = ["CREATE INDEX ", "CREATE UNIQUE INDEX ", "ALTER INDEX "];
 
+/// The line with which `pg_dump` ends.
+const FOOTER: &str = "-- PostgreSQL database dump complete";
+
+/// The part of the file that a restore has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RestorePhase {
+    Definitions,
+    Rows,
+    /// The statements that `pg_dump` has ordered are over.
+    Ended,
+    /// The tasks have run, and the transaction for the rest of the file has begun.
+    Importing,
+}
+
 /// The rules of a restore. They leave out the same statements as those of an import.
 pub(crate) struct RowsFirst {
     import: Postgres,
     purpose: LoadPurpose,
-    has_begun_rows: bool,
+    phase: RestorePhase,
 }
 
 impl RowsFirst {
     pub(crate) const fn new(import: Postgres, purpose: LoadPurpose) -> Self {
-        Self { import, purpose, has_begun_rows: false }
+        Self { import, purpose, phase: RestorePhase::Definitions }
+    }
+
+    const fn has_ended(&self) -> bool {
+        matches!(self.phase, RestorePhase::Ended | RestorePhase::Importing)
+    }
+
+    /// Follows a decision of the import's rules, and begins the import with its first statement.
+    fn import_rest(&mut self, decision: Decision, statement: &Statement<'_>) -> Decision {
+        if self.phase == RestorePhase::Importing {
+            return decision;
+        }
+
+        self.phase = RestorePhase::Ended;
+        let text: &[u8] = match &decision {
+            Decision::Keep => statement.text,
+            Decision::Replace(text) => text,
+            Decision::LeaveOut | Decision::Database(_) => return decision,
+        };
+        self.phase = RestorePhase::Importing;
+        Decision::Replace([b"CALL pg_temp.pm_after_rows(); BEGIN; ", text].concat())
     }
 
     /// Runs a definition at once, and anything that follows the rows in its stage. `kind` is a `pm_kind`.
     fn task(&self, kind: &str, head: &str, statement: &[u8]) -> Decision {
-        if !self.has_begun_rows {
+        if self.phase == RestorePhase::Definitions {
             return call(&format!("pm_now('{kind}', "), statement);
         }
 
@@ -60,7 +96,11 @@ impl RowsFirst {
 
     /// The statement that must precede the next rows.
     fn before_rows(&mut self) -> &'static [u8] {
-        if std::mem::replace(&mut self.has_begun_rows, true) { b"" } else { b"CALL pg_temp.pm_before_rows(); " }
+        if self.phase != RestorePhase::Definitions {
+            return b"";
+        }
+        self.phase = RestorePhase::Rows;
+        b"CALL pg_temp.pm_before_rows(); "
     }
 
     /// Lets the server choose the table of a `COPY`.
@@ -95,6 +135,12 @@ impl Rules for RowsFirst {
     const DIALECT: Dialect = Dialect::Postgres;
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
+        // A script that turns triggers off relies on the order of its statements.
+        if self.has_ended() || self.import.triggers.decide(statement, head).is_some() {
+            let decision = self.import.decide(statement, head)?;
+            return Ok(self.import_rest(decision, statement));
+        }
+
         if self.import.cleaning.includes(statement, head) {
             return Ok(Decision::LeaveOut);
         }
@@ -142,14 +188,28 @@ impl Rules for RowsFirst {
     }
 
     fn decide_data(&mut self, statement: &Statement<'_>) -> Decision {
+        if self.has_ended() {
+            let decision = self.import.decide_data(statement);
+            return self.import_rest(decision, statement);
+        }
         preceded_by(self.before_rows(), statement)
     }
 
+    fn observe_comment(&mut self, text: &str) {
+        if text.starts_with(FOOTER) && !self.has_ended() {
+            self.phase = RestorePhase::Ended;
+        }
+    }
+
     fn last_statements(&self) -> Vec<u8> {
+        let finish = match self.phase {
+            RestorePhase::Importing => self.import.last_statements(),
+            _ => b"\nCALL pg_temp.pm_after_rows();".to_vec(),
+        };
         let show_rows = if self.purpose == LoadPurpose::Restore { "" } else { "CALL pg_temp.pm_show_all_rows();" };
         let statements = format!(
             r"
-            CALL pg_temp.pm_after_rows(); {show_rows}
+            {show_rows}
             SET client_encoding = 'UTF8';
             \pset format unaligned \pset tuples_only on \out
             SELECT pg_temp.pm_report({FAILURES_MAX});
@@ -157,7 +217,7 @@ impl Rules for RowsFirst {
             DROP TABLE pg_temp.pm_delayed;
             "
         );
-        statements.into_bytes()
+        [finish, statements.into_bytes()].concat()
     }
 
     fn notices(&self) -> Vec<String> {

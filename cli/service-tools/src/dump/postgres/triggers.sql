@@ -6,7 +6,7 @@ CREATE TEMPORARY TABLE pm_suspended (
   relation oid,
   is_key boolean,
   statement text
-) ON COMMIT DROP;
+);
 
 -- The empty search path makes all names complete.
 CREATE FUNCTION pg_temp.pm_suspend_key(key_id oid) RETURNS void LANGUAGE plpgsql SET search_path = '' AS $$
