@@ -233,6 +233,9 @@ impl CommandError {
         if matches!(error, pacemaker_client::Error::Broken { .. }) {
             return Self::broken_transfer(action, url);
         }
+        if let pacemaker_client::Error::Input { source, .. } = error {
+            return Self::new(code::FILE, action, format!("could not read the input: {}", cause::reason(source)));
+        }
         if let Some(problem) = error.problem()
             && problem.code == ROUTER_ANSWERED
         {

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use common::api::comparison::{DryRun, dry_run_path};
 use common::api::{Endpoint, Form, Json, Names, NoQuery, Watch, WatchQuery};
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use reqwest::{Body, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::mpsc;
 
 use crate::transport::{RetryPolicy, accept, method, read_json};
 use crate::{Client, Error};
@@ -123,11 +124,27 @@ impl Client {
         let path = endpoint.path_to(&names);
         let method = method(endpoint);
         let response = match input {
-            Some(input) => self.transport.send_input(action, method, &path, Body::wrap_stream(input)).await?,
+            Some(input) => {
+                let (body, mut input_error) = body_of(input);
+                let sent = self.transport.send_input(action, method, &path, body).await;
+                sent.map_err(|error| input_error.try_recv().map_or(error, |source| Error::Input { action, source }))?
+            }
             None => self.transport.send(action, method, &path, RetryPolicy::OneRound, |request| request).await?,
         };
 
         let response = accept(action, response).await?;
         Ok(response.bytes_stream().map(move |chunk| chunk.map_err(|source| Error::broken(action, source))))
     }
+}
+
+/// The body for a stream, and the stream's own error, which the request would report like a lost connection.
+fn body_of(input: Input) -> (Body, mpsc::Receiver<io::Error>) {
+    let (sender, errors) = mpsc::channel(1);
+    let body = Body::wrap_stream(input.map_err(move |error| {
+        let kind = error.kind();
+        // This fails if the response has already begun.
+        sender.try_send(error).unwrap_or_default();
+        io::Error::from(kind)
+    }));
+    (body, errors)
 }

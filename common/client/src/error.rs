@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::io;
+use std::net::SocketAddr;
 
 use common::api::{Problem, ProblemCode};
 
@@ -42,6 +43,24 @@ pub enum Error {
         /// The cause.
         source: reqwest::Error,
     },
+    /// A pacemaker has answered, but the further connection for an upload could not be opened.
+    #[error("could not {action}: could not connect to the pacemaker at {address}")]
+    Connect {
+        /// The pacemaker's address.
+        address: SocketAddr,
+        /// The action that the request was meant to perform.
+        action: &'static str,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The stream that was being sent could not be read.
+    #[error("could not {action}: could not read the input")]
+    Input {
+        /// The action that the request was meant to perform.
+        action: &'static str,
+        /// The cause.
+        source: io::Error,
+    },
     /// The connection was lost in the middle of a transfer.
     #[error("could not {action}: the transfer broke off")]
     Broken {
@@ -69,7 +88,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn broken(action: &'static str, source: reqwest::Error) -> Self {
+    pub(crate) fn broken(action: &'static str, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self::Broken { action, source: io::Error::other(source) }
     }
 
@@ -80,6 +99,8 @@ impl Error {
             Self::Configuration { .. }
             | Self::Unreachable { .. }
             | Self::Answer { .. }
+            | Self::Connect { .. }
+            | Self::Input { .. }
             | Self::Broken { .. }
             | Self::File { .. }
             | Self::UploadStuck { .. } => None,
@@ -119,9 +140,9 @@ impl Error {
     /// True if no pacemaker answered, so that a retry may help.
     pub fn is_unreachable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Answer { .. } | Self::Broken { .. } => true,
+            Self::Unreachable { .. } | Self::Answer { .. } | Self::Connect { .. } | Self::Broken { .. } => true,
             Self::Refused { problem, .. } => problem.status == 503,
-            Self::Configuration { .. } | Self::File { .. } | Self::UploadStuck { .. } => false,
+            Self::Configuration { .. } | Self::Input { .. } | Self::File { .. } | Self::UploadStuck { .. } => false,
         }
     }
 }

@@ -119,9 +119,7 @@ impl Relay {
         let unreachable = |source| Error::Unreachable { endpoint: endpoint.clone(), action: ACTION, source };
         let request = reqwest::Request::try_from(http::Request::from_parts(parts, body)).map_err(unreachable)?;
         let answer = match upload_address {
-            Some(address) if is_upload => {
-                upload(address, &self.trust, request).await.map_err(|source| Error::Broken { action: ACTION, source })
-            }
+            Some(address) if is_upload => upload(ACTION, address, &self.trust, request).await,
             Some(_) | None => self.http.execute(request).await.map_err(unreachable),
         };
         let answer = answer.inspect_err(|_| *self.last_ready.lock() = None)?;

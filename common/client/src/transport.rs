@@ -292,14 +292,13 @@ impl Transport {
         let ready = self.send_after_pause(action, READY.path, |request| request.timeout(ANSWER_TIMEOUT)).await?;
         let endpoint = ready.url().as_str().trim_end_matches(READY.path);
 
-        let broken = |source| Error::broken(action, source);
         let request = self.begin_request(&self.http.current()?, method, format!("{endpoint}{path}")).body(input);
         let response = match upload_address(&ready) {
             Some(address) => {
-                let request = request.build().map_err(broken)?;
-                upload(address, &self.trust, request).await.map_err(|source| Error::Broken { action, source })?
+                let request = request.build().map_err(|error| configuration(endpoint, error))?;
+                upload(action, address, &self.trust, request).await?
             }
-            None => request.send().await.map_err(broken)?,
+            None => request.send().await.map_err(|source| Error::broken(action, source))?,
         };
 
         self.report_return_points(&response);

@@ -92,11 +92,8 @@ fn first_untrusted(list: &str, trusted: &[Network]) -> Option<IpAddr> {
 
 async fn serve(forwarder: Forwarder, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
     let routes = Router::new().fallback(forward).with_state(Arc::new(forwarder));
-    // Does not wait for open requests: a request that follows a log never ends.
-    tokio::select! {
-        result = axum::serve(listener, routes) => result,
-        () = shutdown.cancelled() => Ok(()),
-    }
+    super::listener::serve(listener, None, routes, shutdown).await;
+    Ok(())
 }
 
 /// Copies the bytes of a WebSocket in both directions.

@@ -36,6 +36,9 @@ use tower::ServiceExt as _;
 /// The limit on open connections. In a full cell, each of 5,000 nodes has three connections to a pacemaker. If the
 /// process may open fewer files, accepting fails earlier and is retried.
 const CONNECTIONS_MAX: usize = 16_384;
+/// The connections without a certificate that may pause. Anyone can open them, so they must not take the connections
+/// of the nodes for an hour. Further ones end when they have accepted nothing for [`SILENCE_LIMIT`].
+const PAUSING_MAX: usize = 1_024;
 /// How long a client with a certificate may take for a request's head, or keep a connection idle. Longer than clients
 /// keep idle connections, so that they close first.
 const NODE_HEAD_LIMIT: Duration = Duration::from_secs(120);
@@ -70,6 +73,8 @@ enum Stream {
 #[derive(Clone)]
 struct Service {
     routes: Router,
+    /// The permits for [`PAUSING_MAX`] connections.
+    pausing: Arc<Semaphore>,
     /// Canceled at the shutdown: requests in progress may finish.
     shutdown: CancellationToken,
     /// Canceled when everything must stop immediately.
@@ -88,7 +93,8 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> hyper::rt::Executor<F> 
 
 /// Serves until the shutdown, then gives requests in progress a moment to finish.
 pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Router, shutdown: CancellationToken) {
-    let service = Service { routes, shutdown: shutdown.clone(), abort: CancellationToken::new() };
+    let pausing = Arc::new(Semaphore::new(PAUSING_MAX));
+    let service = Service { routes, pausing, shutdown: shutdown.clone(), abort: CancellationToken::new() };
     let tasks = TaskTracker::new();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut source = match tls {
@@ -148,7 +154,11 @@ impl Service {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.get_ref().0,
         };
-        let watch = prepare(socket, identity.as_ref()).unwrap_or_else(|error| {
+
+        // Users pause, and so do the pacemakers that read for them. Other nodes do not, and there may be thousands.
+        let is_pacemaker = identity.as_ref().is_some_and(|identity| identity.roles.contains(&Role::Pacemaker));
+        let user_permit = if identity.is_none() { Arc::clone(&self.pausing).try_acquire_owned().ok() } else { None };
+        let watch = prepare(socket, is_pacemaker || user_permit.is_some()).unwrap_or_else(|error| {
             tracing::debug!(%error, %address, "could not set the options of a connection");
             None
         });
@@ -165,7 +175,7 @@ impl Service {
             }
             None => requests.await,
         }
-        drop(permit);
+        drop((permit, user_permit));
     }
 
     async fn serve_requests(
@@ -214,11 +224,8 @@ impl Service {
 }
 
 /// Disables delays for small writes, and detects machines that have vanished. Returns a watch if the client may pause.
-fn prepare(stream: &TcpStream, identity: Option<&PeerIdentity>) -> io::Result<Option<PeerWatch>> {
+fn prepare(stream: &TcpStream, may_pause: bool) -> io::Result<Option<PeerWatch>> {
     stream.set_nodelay(true)?;
     limit_silence(stream.as_fd(), SILENCE_LIMIT.get())?;
-
-    // Users pause, and so do the pacemakers that read for them. Other nodes do not, and there may be thousands.
-    let may_pause = identity.is_none_or(|identity| identity.roles.contains(&Role::Pacemaker));
     may_pause.then(|| PeerWatch::new(stream.as_fd(), SILENCE_LIMIT.get())).transpose()
 }

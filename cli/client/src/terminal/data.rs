@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::CommandResult;
 
-/// The last line of an incomplete export. It is neither SQL nor a command of Redis, so importing it fails.
+/// The last line of an incomplete export. It is neither SQL nor a command of Redis, so `pm` refuses to import it.
 const INCOMPLETE_MARK: &str =
     "\nINCOMPLETE EXPORT: pm did not receive the rest of the data. Do not import this file.\n";
 

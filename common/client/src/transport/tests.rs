@@ -91,6 +91,38 @@ async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
 }
 
 #[tokio::test]
+async fn request_with_input_is_not_repeated_without_it() {
+    let breaking = ScriptedServer::start(&[OK_RESPONSE, CLOSE]).await;
+    let other = ScriptedServer::start(&[OK_RESPONSE]).await;
+    let transport = transport_to(&[&breaking.url, &other.url]);
+
+    let error = transport.send_input("import", Method::POST, "/", Body::from("data")).await.unwrap_err();
+
+    assert!(matches!(error, Error::Broken { .. }), "{error}");
+    assert_eq!(other.requests(), 0);
+}
+
+#[tokio::test]
+async fn unreadable_input_is_not_blamed_on_the_connection() {
+    let server = ScriptedServer::start(&[OK_RESPONSE, ""]).await;
+    let client = crate::Client { transport: transport_to(&[&server.url]) };
+    let input: crate::Input = Box::pin(futures_util::stream::iter([Err(std::io::Error::other("damaged"))]));
+
+    let result = client.stream(&REPORT, (), Some(input)).await;
+
+    assert!(matches!(result, Err(Error::Input { .. })));
+}
+
+#[tokio::test]
+async fn log_is_requested_again_if_the_idle_connection_was_closed() {
+    let server = ScriptedServer::start(&[CLOSE, OK_RESPONSE]).await;
+
+    let response = transport_to(&[&server.url]).send_after_pause("read", "/", |request| request).await.unwrap();
+
+    assert_eq!(response.status(), StatusCode::OK);
+}
+
+#[tokio::test]
 async fn busy_pacemakers_are_retried_except_for_reports() {
     let always_busy = ScriptedServer::start(&[BUSY_RESPONSE]).await;
     let recovering = ScriptedServer::start(&[BUSY_RESPONSE, BUSY_RESPONSE, OK_RESPONSE]).await;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use http::header::{HOST, HeaderValue};
 use http::{Uri, Version};
+use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use node::tls::{self, ExpectedPeer, Tls};
 use reqwest::{Body, Request, Response, Url};
@@ -23,7 +24,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::configuration;
 use super::http::{ONLY_CONNECT_TIMEOUT, USER_SILENCE_LIMIT};
+use crate::error::Error;
+
+/// The task of a connection. Its result is not needed, because its errors also reach the request or the response.
+type ConnectionTask = AbortOnDropHandle<hyper::Result<()>>;
 
 /// A connection with or without TLS.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -64,7 +70,29 @@ pub(crate) fn upload_address(response: &Response) -> Option<SocketAddr> {
 }
 
 /// Sends a request on a new connection, which ends when the response is dropped.
-pub(crate) async fn upload(address: SocketAddr, trust: &Trust, request: Request) -> io::Result<Response> {
+pub(crate) async fn upload(
+    action: &'static str,
+    address: SocketAddr,
+    trust: &Trust,
+    request: Request,
+) -> Result<Response, Error> {
+    let connected = connect(address, request.url(), trust).await;
+    let (mut sender, connection) = connected.map_err(|source| Error::Connect { address, action, source })?;
+
+    let request = origin_form(request).map_err(|error| configuration("the URL of an upload", error))?;
+    let response = sender.send_request(request).await.map_err(|source| Error::broken(action, source))?;
+    let response = response.map(|body| {
+        let chunks = http::Response::new(Body::wrap(body));
+        Body::wrap_stream(Response::from(chunks).bytes_stream().inspect(move |_| {
+            // The connection lasts as long as the body.
+            let _held = &connection;
+        }))
+    });
+    Ok(response.into())
+}
+
+/// Opens a connection, and starts the task that drives it.
+async fn connect(address: SocketAddr, url: &Url, trust: &Trust) -> io::Result<(SendRequest<Body>, ConnectionTask)> {
     let socket = timeout(ONLY_CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     socket.set_nodelay(true)?;
     // The pacemaker learns at once that the request was given up, and not only after the data that is still queued.
@@ -75,23 +103,11 @@ pub(crate) async fn upload(address: SocketAddr, trust: &Trust, request: Request)
     #[cfg(not(target_os = "linux"))]
     node::liveness::limit_silence(socket.as_fd(), USER_SILENCE_LIMIT.get())?;
 
-    let stream = timeout(ONLY_CONNECT_TIMEOUT, encrypt(socket, request.url(), trust)).await??;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    let stream = timeout(ONLY_CONNECT_TIMEOUT, encrypt(socket, url, trust)).await??;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     #[cfg(target_os = "linux")]
     let connection = async move { watch.during(connection).await };
-    // The errors of the connection also reach the request or the response.
-    let connection = AbortOnDropHandle::new(host::spawn(connection));
-
-    let response = sender.send_request(origin_form(request)?).await.map_err(io::Error::other)?;
-    let response = response.map(|body| {
-        let chunks = http::Response::new(Body::wrap(body));
-        Body::wrap_stream(Response::from(chunks).bytes_stream().inspect(move |_| {
-            // The connection lasts as long as the body.
-            let _held = &connection;
-        }))
-    });
-    Ok(response.into())
+    Ok((sender, AbortOnDropHandle::new(host::spawn(connection))))
 }
 
 /// Adds TLS if the URL asks for it.
