@@ -2,12 +2,13 @@
 # spares.sh moves the directories.
 pm__workspace=${PM_BUILD_WORKSPACE:-}
 unset PM_BUILD_WORKSPACE
-# Identifies the results of all `cached` commands so far.
+# Identifies the results of all `cached` commands so far, and lists their directories.
 pm__installed=
+pm__installed_paths=()
 
 # cached DIRECTORY FILE... [--daily] -- COMMAND...
 cached() {
-    local directory=$1 files=() is_daily=false path entries entry checksums
+    local directory=$1 files=() is_daily=false path entries entry checksums before stray
     shift
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
         if [ "$1" = --daily ]; then is_daily=true; else files+=("$1"); fi
@@ -30,38 +31,81 @@ cached() {
         CACHE_HIT=true
     else
         CACHE_HIT=false
+        before=$(pm__list_outside "$path" "$is_daily" "${files[@]}")
         "$@" || {
             echo "this command failed: $*" >&2
             return 1
         }
         # npm creates no directory for a project without dependencies.
         if ! [ -e "$directory" ]; then
-            echo "notice: nothing is cached, because the command did not create $directory" >&2
+            pm__skip_storing "did not create $directory"
+            return 0
+        fi
+        stray=$(LC_ALL=C comm -13 <(echo "$before") <(pm__list_outside "$path" "$is_daily" "${files[@]}") | sed -n 1p)
+        if [ -n "$stray" ]; then
+            pm__skip_storing "also wrote ${stray#* }, which is outside $directory"
             return 0
         fi
         pm__store "$directory" "$entry" "$checksums" "${files[@]}" || return
     fi
     pm__installed+=" $(< "$entry/id")"
+    pm__installed_paths+=("$path")
 }
 
-# restore_cache DIRECTORY
+# restore_cache DIRECTORY FILE...
 restore_cache() {
-    local directory=$1 spare
+    local directory=$1 spare origin
+    if [ -e "$directory" ] || [ -L "$directory" ]; then
+        echo "$directory already exists, so it is not taken from the previous build"
+        return 0
+    fi
     spare=$(pm__claim_spare "$directory") || return 0
     mkdir -p -- "$(dirname -- "$directory")" || return
 
-    # Bundlers do not notice every change of the installed packages, such as a patch.
-    if pm__has_spare "$spare" "$pm__installed"; then
-        rm -rf -- "$directory" && pm__move_in "$spare" "$directory" || return
+    origin=$(pm__cache_origin "${@:2}")
+    if pm__has_spare "$spare" "$origin"; then
+        pm__move_in "$spare" "$directory" || return
         echo "$directory is from the previous build (pm deploy --clean empties it)"
     else
-        pm__reset_spare "$spare" "$pm__installed"
+        pm__reset_spare "$spare" "$origin"
     fi
 }
 
 # save_cache DIRECTORY
 save_cache() {
     pm__move_out "$1" || rm -rf -- "$1"
+}
+
+# pm__cache_origin FILE...: prints a digest of these files and of the installed packages. Bundlers identify a package
+# by its version, so they would not notice a patch.
+pm__cache_origin() {
+    local path
+    {
+        echo "$pm__installed"
+        pm__checksums "$@"
+        for path in "${pm__installed_paths[@]}"; do pm__later_changes "$path" || true; done
+    } | sha256sum | cut -d ' ' -f 1
+}
+
+# pm__list_outside PATH IS_DAILY FILE...: prints `STATE PATH` for the files of the package that a command must not
+# write, because a build that skips the command would lack them.
+pm__list_outside() {
+    # The downloads and settings of package managers, which no application reads.
+    local managers='\.(npm|yarn|bun|bundle|gem|composer|pnpm-store|(config|local/(share|state))/(composer|gem|pnpm))'
+    # Packages such as Puppeteer download programs to `.cache`. Other files are allowed next to a lock file, because
+    # existing manifests use `CACHE_HIT` to write them again.
+    local top=./.cache skipped=(-path "./$1" -o -name __pycache__) file
+    if [ "$2" = true ]; then top=.; fi
+    for file in "${@:3}"; do skipped+=(-o -path "./$(pm__path "$file")"); done
+
+    (cd && find "$top" \( "${skipped[@]}" \) -prune -o ! -type d -printf '%T@,%s %p\n') 2> /dev/null |
+        sed 's| \./| |' | grep -avE "^[^ ]* $managers/" | LC_ALL=C sort || true
+}
+
+# pm__skip_storing REASON: `restore_cache` then cannot tell whether the packages have changed, so it assumes they have.
+pm__skip_storing() {
+    echo "notice: nothing is cached, because the command $1" >&2
+    pm__installed+=" $(< /proc/sys/kernel/random/uuid)"
 }
 
 # Prints the names, permissions to execute, and checksums of the files that exist.

@@ -75,6 +75,19 @@ pm__record() {
     mv "$2/new-listing" "$2/listing"
 }
 
+# pm__later_changes PATH: prints the checksums of the files that commands have changed since `cached` provided this
+# directory, except for caches. If that is unknown, it prints a value that no other build has.
+pm__later_changes() (
+    export LC_ALL=C
+    listing=$pm__workspace/spare/${1//\//,}/listing
+    [ -f "$listing" ] || exec cat /proc/sys/kernel/random/uuid
+
+    # The error for a missing file stands for its removal.
+    cd "$HOME/$1" 2> /dev/null || exit
+    pm__list . | comm -z -3 "$listing" - | sed -zEn '\,/(\.cache|__pycache__)/,d; s/^\t?[fl] [^ ]* //p' | sort -zu |
+        xargs -0r sha256sum -- 2>&1
+)
+
 # pm__repair SPARE ORIGINAL: makes a spare equal to the directory in the cache again.
 pm__repair() (
     export LC_ALL=C

@@ -2,7 +2,10 @@
 //!
 //! Older nodes lack `restore_cache` and `save_cache`, so the commands also work without them.
 
+use common::launch::quoted;
+
 use crate::languages::dependencies::Dependencies;
+use crate::pattern::pattern;
 use crate::plan::draft::Draft;
 use crate::{Rule, Source};
 
@@ -18,14 +21,37 @@ const JAVASCRIPT: [(&str, &str); 8] = [
     ("react-scripts|@vue/cli-service", "node_modules/.cache/babel-loader"),
     ("@vue/cli-service", "node_modules/.cache/vue-loader"),
 ];
+/// The beginning of the command that installs npm packages through the cache.
+pub(crate) const CACHED_PACKAGES: &str = "cached node_modules ";
 const NEXT: &str = ".next/cache";
-pub(crate) const SPROCKETS: &str = "tmp/cache/assets";
+const SPROCKETS: &str = "tmp/cache/assets";
 pub(crate) const HUGO: &str = "resources/_gen/images";
 
-/// The caches of a project's JavaScript frameworks.
-pub(crate) fn of_javascript(source: &Source<'_>) -> Vec<&'static str> {
+/// The caches of a project's JavaScript frameworks. It has none unless its packages come from `cached`, because
+/// `restore_cache` would not notice that they have changed.
+pub(crate) fn of_javascript(source: &Source<'_>, draft: &Draft) -> Vec<&'static str> {
+    if !draft.prepare.iter().any(|command| command.text.starts_with(CACHED_PACKAGES)) {
+        return Vec::new();
+    }
+
     let packages = Dependencies::node(source);
     JAVASCRIPT.into_iter().filter(|(names, _)| packages.has(names)).map(|(_, cache)| cache).collect()
+}
+
+/// The cache of Rails, unless an asset is a template: Sprockets does not notice a change of the variables, routes or
+/// translations that a template reads.
+pub(crate) fn of_rails(source: &Source<'_>) -> Option<&'static str> {
+    let template = pattern!(r"(^|/)(assets|javascript)/.*\.erb(\.|$)");
+    let has_templates = source.paths.iter().any(|path| template.is_match(path));
+    (!has_templates).then_some(SPROCKETS)
+}
+
+/// The files that change what is compiled, although not every framework checks them. Each begins with a space.
+fn input_arguments(source: &Source<'_>) -> String {
+    let input = pattern!(
+        r"^(patches/|\.?browserslist(rc)?$|\.(babel|postcss|swc)rc|(babel|postcss)\.config\.|config/(environments/production|initializers/assets)\.rb$)"
+    );
+    source.paths.iter().filter(|path| input.is_match(path)).flat_map(|path| [" ".to_owned(), quoted(path)]).collect()
 }
 
 /// Adds the commands of `add_build`, and surrounds them with the commands that restore and save these caches.
@@ -40,8 +66,9 @@ pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], ad
         return;
     };
 
+    let inputs = input_arguments(source);
     for cache in caches {
-        draft.arrange(format!("restore_cache {cache} 2> /dev/null || true"), &reason);
+        draft.arrange(format!("restore_cache {cache}{inputs} 2> /dev/null || true"), &reason);
     }
     if caches.contains(&NEXT) {
         // Pages would be rendered with the responses that an earlier build has fetched.

@@ -116,7 +116,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if facts.has_rails_assets {
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
-        build_caches::around(source, draft, &[build_caches::SPROCKETS], |draft| draft.prepare(command, "app/assets"));
+        let cache = build_caches::of_rails(source);
+        build_caches::around(source, draft, cache.as_slice(), |draft| draft.prepare(command, "app/assets"));
     }
 
     if draft.has_no_processes()

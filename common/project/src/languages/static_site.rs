@@ -42,7 +42,7 @@ pub(crate) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
 
     // The site has several hostnames here.
     build_caches::around(source, draft, &[build_caches::HUGO], |draft| {
-        draft.prepare("hugo --minify --baseURL /", file)
+        draft.prepare("hugo --minify --baseURL /", file);
     });
     let root = publish_dir(source).unwrap_or_else(|| "public".to_owned());
     draft.serve(Program::Files(root), file);

@@ -76,3 +76,61 @@ async fn cache_of_a_framework_survives_a_failed_build_but_not_a_change_of_the_pa
     assert!(warm.contains("packages/.cache is from the previous build") && warm.ends_with("\n+++"), "{warm}");
     assert_eq!(cold, "installing\n+");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn installation_that_writes_outside_its_directory_is_not_cached() {
+    let node = Node::started().await;
+    let cases = [
+        ("", ".cache/browser", false),
+        ("--daily", ".cache/browser", false),
+        ("--daily", "public/worker", false),
+        ("--daily", ".local/share/pnpm/store", true),
+        ("", "generated/client", true),
+    ];
+
+    for (job, (flag, path, is_cached)) in (1..).step_by(2).zip(cases) {
+        let install =
+            format!("cached packages source.txt {flag} -- eval 'install; mkdir -p {path}; touch {path}/file'");
+        run(&node, job, &[&install]).await;
+
+        let log = run(&node, job + 1, &[&install]).await;
+
+        assert_eq!(log.contains("installing"), !is_cached, "{install}: {log}");
+        assert_eq!(log.contains(&format!("also wrote {path}/file,")), !is_cached, "{install}: {log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cache_of_a_framework_starts_empty_after_a_patch_or_a_change_of_its_files() {
+    let node = Node::started().await;
+    let install = "cached packages source.txt -- install";
+    let compile = "restore_cache compiled settings; mkdir -p compiled; echo -n + >> compiled/runs; cat compiled/runs";
+    let not_cached = "cached nothing source.txt -- true";
+    let changes = [
+        ("echo 1 > packages/a/1", "+"),
+        ("echo 1 > packages/a/1", "++"),
+        ("echo 2 > packages/a/1", "+"),
+        ("rm -r packages; install", "+"),
+        ("echo 1 > settings", "+"),
+        ("echo 1 > settings", "++"),
+        ("echo 2 > settings", "+"),
+        (not_cached, "+"),
+        (not_cached, "+"),
+    ];
+
+    for (job, (change, runs)) in (1..).zip(changes) {
+        let log = run(&node, job, &[install, change, compile, "save_cache compiled"]).await;
+
+        assert_eq!(log.lines().last(), Some(runs), "build {job}, after `{change}`: {log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cache_of_a_framework_does_not_replace_committed_files() {
+    let node = Node::started().await;
+    run(&node, 1, &["restore_cache images; mkdir images; touch images/cached; save_cache images"]).await;
+
+    let log = run(&node, 2, &["mkdir images; touch images/committed", "restore_cache images; ls images"]).await;
+
+    assert_eq!(log, "images already exists, so it is not taken from the previous build\ncommitted\n");
+}

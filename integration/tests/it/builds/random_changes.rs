@@ -25,6 +25,7 @@ application:
             - restore_cache .compiled; mkdir -p .compiled; date +%N >> .compiled/runs; save_cache .compiled
             - (cd packages; bash ../patch.sh 2> /dev/null || true)
             - find src -type f -size -2 -print0 | sort -z | xargs -0r cat > bundle
+            - bash make.sh
 instances:
   - name: web
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: .}}
@@ -39,6 +40,14 @@ const INSTALL: &str = r#"while read -r name version; do
     ln -s lib/code "packages/$name/main"
 done < lock
 sort lock > resolved
+"#;
+
+/// Like Make and Cargo, compiles a file only if it is newer than its result in the cache.
+const MAKE: &str = r#"find src -type f | sort | while read -r file; do
+    object=$XDG_CACHE_HOME/object-$(echo "$file" | sha256sum | cut -c -32)
+    if [ "$file" -nt "$object" ]; then sha256sum "$file" > "$object"; fi
+    cat "$object"
+done > program
 "#;
 
 /// What the later commands of a build do to the installed package `$name`.
@@ -172,12 +181,16 @@ impl Project {
         self.write("patch.sh", &patches.concat())
     }
 
+    async fn deploy(&self, dev: &DevProcess, name: &str) -> Result<()> {
+        dev.pm(&["deploy", &self.root.to_string_lossy(), "--as", name]).await?.success()?;
+        Ok(())
+    }
+
     /// Deploys the project as `shop` and as a new application, and returns the listing that both must have.
     async fn deploy_and_compare(&self, dev: &DevProcess, step: usize, listing: &str) -> Result<String> {
         let fresh = format!("fresh-{step}");
-        for name in ["shop", &fresh] {
-            dev.pm(&["deploy", &self.root.to_string_lossy(), "--as", name]).await?.success()?;
-        }
+        self.deploy(dev, "shop").await?;
+        self.deploy(dev, &fresh).await?;
 
         let expected = run_in_release(dev, &fresh, listing).await?;
         assert!(expected.contains("src/"), "{expected}");
@@ -235,9 +248,11 @@ mod gate {
         let mut project = Project::new(dev.directory().join("project"))?;
         fs::write(project.root.join("manifest.yml"), MANIFEST)?;
         fs::write(project.root.join("install.sh"), INSTALL)?;
+        fs::write(project.root.join("make.sh"), MAKE)?;
+        project.write("src/main", "correct")?;
         let listing = listing(".", "%U:%G");
 
-        let mut listings = Vec::new();
+        let mut last = String::new();
         for step in 0..rounds(5, 12, 200) {
             if step % 3 == 0 {
                 project.change_lock_file()?;
@@ -245,11 +260,19 @@ mod gate {
             project.change_patches()?;
             project.change_sources()?;
 
-            listings.push(project.deploy_and_compare(&dev, step, &listing).await?);
+            last = project.deploy_and_compare(&dev, step, &listing).await?;
         }
 
+        project.write("src/main", "mistake")?;
+        project.deploy(&dev, "shop").await?;
         pm_line(&dev, "rollback shop").await?;
-        assert_eq!(Some(&run_in_release(&dev, "shop", &listing).await?), listings.iter().nth_back(1));
+        assert_eq!(run_in_release(&dev, "shop", &listing).await?, last);
+
+        // The cache still has the result of the mistake, so the reverted file must be newer than that result.
+        pm_line(&dev, "restart shop").await?;
+        project.write("src/main", "correct")?;
+        project.deploy(&dev, "shop").await?;
+        assert_eq!(run_in_release(&dev, "shop", &listing).await?, last);
         dev.mark_passed();
         Ok(())
     }

@@ -55,3 +55,42 @@ fn packages_from_the_projects_own_files_are_installed_every_time() {
     let composer = r#"{"require": {"a/shared": "*"}, "repositories": [{"type": "path", "url": "shared"}]}"#;
     check(&[("composer.json", composer), ("index.php", "")], &["!cached"]);
 }
+
+#[test]
+fn bundler_gets_no_cache_if_its_packages_are_installed_every_time() {
+    let local = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15", "shared": "file:shared.tgz"}}"#;
+    let member = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15"}}"#;
+    let workspace = r#"{"workspaces": ["apps/*"]}"#;
+
+    check(&[("package.json", local)], &["run build", "!restore_cache"]);
+    check(&[("package.json", workspace), ("apps/web/package.json", member)], &["run build", "!restore_cache"]);
+}
+
+#[test]
+fn cache_of_a_bundler_depends_on_patches_and_on_the_list_of_browsers() {
+    let package = r#"{"scripts": {"build": "react-scripts build"}, "dependencies": {"react-scripts": "5"}}"#;
+
+    check(
+        &[("package.json", package), (".browserslistrc", ""), ("patches/react.patch", "")],
+        &["restore_cache node_modules/.cache/babel-loader .browserslistrc patches/react.patch 2>"],
+    );
+}
+
+#[test]
+fn sprockets_gets_no_cache_if_an_asset_is_a_template() {
+    for (asset, expected) in [
+        ("app/assets/javascripts/api.js", "restore_cache tmp/cache/assets"),
+        ("app/assets/javascripts/api.js.erb", "!restore_cache"),
+    ] {
+        let files = [
+            ("Gemfile", "gem 'rails'\ngem 'sprockets-rails'\n"),
+            ("config.ru", ""),
+            ("bin/rails", ""),
+            ("config/application.rb", ""),
+            ("app/views/pages/index.html.erb", ""),
+            (asset, ""),
+        ];
+
+        check(&files, &["assets:precompile", expected]);
+    }
+}
