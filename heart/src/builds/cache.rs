@@ -6,7 +6,7 @@ pub(crate) mod budget;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use common::toolchain::tools::NODE_HEADERS;
@@ -21,6 +21,8 @@ pub(super) const SANDBOX_PATH: &str = "/cache";
 /// headers of Node.js into the cache.
 pub(super) const COMMAND: &str =
     concat!(include_str!("cached.sh"), include_str!("spares.sh"), include_str!("headers.sh"));
+/// The time for which a `git push` may need its objects. It waits for the build, the release commands and the start.
+const PUSH_MAX_DURATION: Duration = Duration::from_hours(3);
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
 const TOOL_CACHES: [(&str, &str); 3] =
     [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];
@@ -81,9 +83,11 @@ impl Cache {
         self.remove_except(&["push"])
     }
 
-    /// Removes everything, so that the next `git push` sends all of its objects.
-    pub(crate) fn clear_with_pushes(&self) -> io::Result<()> {
-        self.remove_except(&[])
+    /// Removes everything, including the objects of `git push`, unless a push may still be waiting for its deployment.
+    pub(crate) fn clear_with_old_pushes(&self) -> io::Result<()> {
+        let last_push = fs::metadata(self.0.join("push/objects")).and_then(|metadata| metadata.modified());
+        let may_be_waiting = last_push.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < PUSH_MAX_DURATION));
+        if may_be_waiting { self.clear() } else { self.remove_except(&[]) }
     }
 
     /// Everything is moved away first, so that a build that starts meanwhile finds no half-deleted directory.
@@ -123,6 +127,21 @@ mod tests {
         let has = |path| cache.path().join("node-gyp/24.1.0").join(path).exists();
         assert!(has("include/node/node_version.h") && has("deps/uv/include/uv.h"));
         assert!(!has("deps/uv/include/sqlite3.h"));
+    }
+
+    #[test]
+    fn objects_of_a_push_are_removed_only_once_it_has_ended() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let cache = Cache(temp_dir.path().to_owned());
+        let objects = cache.0.join("push/objects");
+        fs::create_dir_all(&objects).unwrap();
+
+        cache.clear_with_old_pushes().unwrap();
+        assert!(objects.exists());
+
+        fs::File::open(&objects).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        cache.clear_with_old_pushes().unwrap();
+        assert!(!objects.exists());
     }
 
     #[test]

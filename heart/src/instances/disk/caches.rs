@@ -43,7 +43,7 @@ impl DiskGuard {
         for application in sizes.surplus(max_bytes, SystemTime::now()) {
             self.delete_unless_in_use(application, || {
                 tracing::info!(%application, "deleting a build cache that is old or exceeds the node's budget");
-                directories.caches_of(application).into_iter().try_for_each(|path| Cache(path).clear_with_pushes())
+                directories.caches_of(application).map(Cache).iter().try_for_each(Cache::clear_with_old_pushes)
             });
         }
         sizes
