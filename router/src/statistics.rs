@@ -18,6 +18,7 @@ use common::routing_table::Route;
 use http::StatusCode;
 
 use crate::http::refusal::Refusal;
+use crate::statistics::access_log::RouteFields;
 pub(crate) use crate::statistics::retired::RetiredCounters;
 use crate::statistics::tally::Tallies;
 
@@ -66,6 +67,8 @@ impl RouteLabels {
 #[derive(Debug)]
 pub(crate) struct RouteStatistics {
     pub(crate) labels: RouteLabels,
+    /// The labels as the access log has them.
+    pub(crate) log_fields: RouteFields,
     /// Requests for which there was no instance.
     pub(crate) no_backend: Tallies,
     /// Created when a worker first counts: most applications of a large cluster get few requests.
@@ -74,7 +77,8 @@ pub(crate) struct RouteStatistics {
 
 impl RouteStatistics {
     pub(crate) fn new(labels: RouteLabels, no_backend: Tallies, workers: usize) -> Self {
-        Self { labels, no_backend, workers: (0..workers).map(|_| OnceLock::new()).collect() }
+        let log_fields = RouteFields::new(&labels);
+        Self { labels, log_fields, no_backend, workers: (0..workers).map(|_| OnceLock::new()).collect() }
     }
 
     /// The copy of one worker.

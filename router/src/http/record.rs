@@ -384,7 +384,7 @@ impl Record {
             host: head.host.as_ref(),
             request_id: head.request_id.as_ref(),
             status: status.as_u16(),
-            route: self.route_statistics().map(|statistics| &statistics.labels),
+            route: self.route_statistics().map(|statistics| &statistics.log_fields),
             backend: backend.map(|backend| (backend.instance, backend.version)),
             bytes_in,
             bytes_out: self.bytes_out,

@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use self::file::LogFile;
-pub(crate) use self::line::Line;
+pub(crate) use self::line::{Line, RouteFields};
 pub(crate) use self::search::search;
 
 const FILE_NAME: &str = "access.log";

@@ -25,7 +25,7 @@ pub(crate) struct Line<'request> {
     pub(crate) host: Option<&'request HeaderValue>,
     pub(crate) request_id: Option<&'request HeaderValue>,
     pub(crate) status: u16,
-    pub(crate) route: Option<&'request RouteLabels>,
+    pub(crate) route: Option<&'request RouteFields>,
     pub(crate) backend: Option<(InstanceId, VersionNumber)>,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
@@ -34,6 +34,24 @@ pub(crate) struct Line<'request> {
     pub(crate) retries: u32,
     pub(crate) refusal: Option<Refusal>,
     pub(crate) is_complete: bool,
+}
+
+/// The fields that all lines of one instance type share, which are therefore written only once.
+#[derive(Debug)]
+pub(crate) struct RouteFields(Box<[u8]>);
+
+impl RouteFields {
+    pub(crate) fn new(route: &RouteLabels) -> Self {
+        let mut bytes = Vec::new();
+        let mut fields = JsonFields(&mut bytes);
+
+        fields.name("workspace").text(&route.workspace);
+        fields.name("application").text(&route.application_name);
+        // Searches use the ID, because a deleted application's name can be taken again.
+        fields.name("application_id").value(route.application);
+        fields.name("instance_type").text(route.instance_type.as_str());
+        Self(bytes.into())
+    }
 }
 
 /// Formats times. Most lines fall within the same second as the previous one, so only the last digits change.
@@ -81,43 +99,39 @@ impl Line<'_> {
         let start = lines.len();
         let mut fields = JsonFields(lines);
 
-        fields.write_text("time", clock.write(self.time));
+        fields.name("time").plain_text(clock.write(self.time));
         if let Some(id) = self.request_id {
-            fields.write_text("request_id", id);
+            fields.name("request_id").text(id);
         }
-        fields.write_text("remote", self.remote);
-        fields.write_text("scheme", self.scheme);
+        fields.name("remote").plain_text(self.remote);
+        fields.name("scheme").plain_text(self.scheme);
         if let Some(host) = self.host {
-            fields.write_text("host", host);
+            fields.name("host").text(host);
         }
-        fields.write_text("method", self.method.as_str());
-        fields.write_text("path", path.get(..PATH_MAX_BYTES).unwrap_or(path));
-        fields.write_value("status", self.status);
+        fields.name("method").plain_text(self.method.as_str());
+        fields.name("path").text(path.get(..PATH_MAX_BYTES).unwrap_or(path));
+        fields.name("status").value(self.status);
 
         if let Some(route) = self.route {
-            fields.write_text("workspace", &route.workspace);
-            fields.write_text("application", &route.application_name);
-            // Searches use the ID, because a deleted application's name can be taken again.
-            fields.write_value("application_id", route.application);
-            fields.write_text("instance_type", route.instance_type.as_str());
+            fields.0.extend_from_slice(&route.0);
         }
         if let Some((instance, version)) = self.backend {
-            fields.write_value("version", version);
-            fields.write_value("instance", instance);
+            fields.name("version").value(version);
+            fields.name("instance").value(instance);
         }
 
-        fields.write_value("bytes_in", self.bytes_in);
-        fields.write_value("bytes_out", self.bytes_out);
-        fields.write_value("duration_us", microseconds(self.duration));
+        fields.name("bytes_in").value(self.bytes_in);
+        fields.name("bytes_out").value(self.bytes_out);
+        fields.name("duration_us").value(microseconds(self.duration));
         if let Some(upstream) = self.upstream {
-            fields.write_value("upstream_us", microseconds(upstream));
+            fields.name("upstream_us").value(microseconds(upstream));
         }
-        fields.write_value("retries", self.retries);
+        fields.name("retries").value(self.retries);
         if let Some(refusal) = self.refusal {
-            fields.write_text("error", refusal.code());
+            fields.name("error").plain_text(refusal.code());
         }
         if !self.is_complete {
-            fields.write_value("whole", false);
+            fields.name("whole").value(false);
         }
 
         // The comma before the first field becomes the opening brace.
@@ -130,28 +144,34 @@ impl Line<'_> {
 struct JsonFields<'lines>(&'lines mut Vec<u8>);
 
 impl JsonFields<'_> {
-    fn name(&mut self, name: &'static str) {
+    /// Starts a field. Inlined, because copying a name of a known length takes a third of the time.
+    #[inline(always)]
+    fn name(&mut self, name: &'static str) -> &mut Self {
         self.0.extend_from_slice(b",\"");
         self.0.extend_from_slice(name.as_bytes());
         self.0.extend_from_slice(b"\":");
+        self
     }
 
-    fn write_value(&mut self, name: &'static str, value: impl Serialize) {
-        self.name(name);
+    fn value(&mut self, value: impl Serialize) {
         serde_json::to_writer(&mut *self.0, &value).expect("numbers and text have a JSON form");
     }
 
-    fn write_text(&mut self, name: &'static str, text: impl AsRef<[u8]>) {
+    fn text(&mut self, text: impl AsRef<[u8]>) {
         let text = text.as_ref();
         let is_plain = |byte: &u8| byte.is_ascii_graphic() & (*byte != b'"') & (*byte != b'\\');
         // Without an early exit, the processor checks many bytes at once.
-        if !text.iter().fold(true, |are_plain, byte| are_plain & is_plain(byte)) {
-            return self.write_value(name, String::from_utf8_lossy(text));
+        if text.iter().fold(true, |are_plain, byte| are_plain & is_plain(byte)) {
+            self.plain_text(text);
+        } else {
+            self.value(String::from_utf8_lossy(text));
         }
+    }
 
-        self.name(name);
+    /// Writes a text that never needs escaping, such as an address or a method.
+    fn plain_text(&mut self, text: impl AsRef<[u8]>) {
         self.0.push(b'"');
-        self.0.extend_from_slice(text);
+        self.0.extend_from_slice(text.as_ref());
         self.0.push(b'"');
     }
 }
@@ -199,7 +219,7 @@ mod tests {
         for byte in 0..=u8::MAX {
             let text = [b'a', byte, b'z'];
             let mut line = Vec::new();
-            JsonFields(&mut line).write_text("path", text);
+            JsonFields(&mut line).name("path").text(text);
 
             let expected = serde_json::json!(String::from_utf8_lossy(&text));
             assert_eq!(line, format!(",\"path\":{expected}").into_bytes());
