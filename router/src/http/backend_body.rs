@@ -41,7 +41,7 @@ pub(crate) type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
 #[derive(Debug)]
 pub(crate) struct BackendBody {
     incoming: Incoming,
-    connection: BackendConnection,
+    connection: Box<BackendConnection>,
     has_ended: bool,
     timeout: Option<Box<BodyTimeout>>,
     /// The copy of the body for the file cache.
@@ -52,7 +52,7 @@ impl BackendBody {
     /// A body that fails if nothing arrives for longer than `idle_limit`.
     pub(crate) fn new(
         incoming: Incoming,
-        connection: BackendConnection,
+        connection: Box<BackendConnection>,
         idle_limit: Option<Duration>,
         copy: Option<Box<PartialFile>>,
     ) -> Self {
@@ -92,7 +92,7 @@ impl BackendBody {
     }
 
     /// The connection, for the pool; `None` unless the whole body has been read.
-    pub(crate) fn into_idle_connection(self) -> Option<BackendConnection> {
+    pub(crate) fn into_idle_connection(self) -> Option<Box<BackendConnection>> {
         self.is_complete().then_some(self.connection)
     }
 }

@@ -233,7 +233,7 @@ enum ResponseSource {
 /// A response's head, and the connection that delivers its body.
 struct BackendResponse {
     response: Response<Incoming>,
-    connection: BackendConnection,
+    connection: Box<BackendConnection>,
 }
 
 /// Sends a request to a backend of its route, and after a failure to another backend, if that is safe.
@@ -338,7 +338,7 @@ async fn attempt(
             } else {
                 failed.exclude(backend);
             }
-            Err(decide_retry(outgoing, failure, failed))
+            Err(decide_retry(outgoing, *failure, failed))
         }
     }
 }

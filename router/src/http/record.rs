@@ -57,7 +57,7 @@ pub(crate) struct Record {
     /// The backend that did not respond, if the router generated the response.
     failed_backend: Option<Arc<Backend>>,
     /// The connection to the backend, which returns to the pool. Set only if the response is complete.
-    connection: Option<BackendConnection>,
+    connection: Option<Box<BackendConnection>>,
     /// None if the router keeps no access log.
     logged_head: Option<LoggedHead>,
     /// The request's turn within the application's limit on concurrent requests.
@@ -303,7 +303,7 @@ impl Record {
     }
 
     /// Keeps the connection until the request ends. It then returns to the pool, for later requests to its backend.
-    pub(crate) fn keep_for_pool(&mut self, connection: BackendConnection) {
+    pub(crate) fn keep_for_pool(&mut self, connection: Box<BackendConnection>) {
         self.connection = Some(connection);
     }
 

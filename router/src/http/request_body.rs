@@ -10,12 +10,12 @@ use hyper::body::{Body, Frame, SizeHint};
 use crate::http::collected_body::CollectedBody;
 use crate::http::streamed_body::{StreamedBody, UploadError};
 
-/// The body of a request to a backend.
+/// The body of a request to a backend. Its forms are boxed, because hyper moves each request many times.
 pub(crate) enum RequestBody {
     /// The request has no body.
     Empty,
     /// A body that is forwarded as the client sends it.
-    Streamed(StreamedBody),
+    Streamed(Box<StreamedBody>),
     /// A body that was received before the backend was chosen.
     Collected(Box<CollectedBody>),
 }

@@ -38,7 +38,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Why a request got no response.
 pub(crate) type SendFailure = hyper::client::conn::TrySendError<Request<RequestBody>>;
 
-/// A connection to a backend, for one request at a time.
+/// A connection to a backend, for one request at a time. Its users box it, because it moves with each response.
 pub(crate) struct BackendConnection {
     sender: Sender,
     driver: Driver,
@@ -137,7 +137,7 @@ impl BackendConnection {
         limit: Duration,
         upload: Option<Rc<Upload>>,
         should_probe: D,
-    ) -> SendFuture<'_, impl Future<Output = Sent>, D> {
+    ) -> SendFuture<'_, impl Future<Output = Result<Response<Incoming>, SendFailure>>, D> {
         let chosen_at = Instant::from(chosen_at);
         SendFuture {
             // Only `drive` can produce the response, so this future needs no waker. It must run unconstrained: if
@@ -215,15 +215,11 @@ impl Driver {
     }
 }
 
-/// The outcome of a request that was sent.
-pub(crate) type Sent = Result<Response<Incoming>, SendFailure>;
+/// The outcome of a request that was sent. The failure is boxed, because it can contain the whole request.
+pub(crate) type Sent = Result<Response<Incoming>, Box<SendFailure>>;
 
 /// The event that ended a wait for a response.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a response is what nearly every request waits for, and boxing it would cost each"
-)]
 pub(crate) enum WaitOutcome {
     /// The head of the response arrived, or the connection ended.
     Sent(Sent),
@@ -252,7 +248,7 @@ pin_project! {
 
 impl<R, D> Future for SendFuture<'_, R, D>
 where
-    R: Future<Output = Sent>,
+    R: Future<Output = Result<Response<Incoming>, SendFailure>>,
     D: Fn() -> bool,
 {
     type Output = WaitOutcome;
@@ -266,7 +262,7 @@ where
 
         let response = |ctx: &mut Context<'_>| this.response.as_mut().poll(ctx);
         if let Poll::Ready(sent) = this.driver.poll_output(ctx, response) {
-            return Poll::Ready(WaitOutcome::Sent(sent));
+            return Poll::Ready(WaitOutcome::Sent(sent.map_err(Box::new)));
         }
 
         if let Some(upload) = this.upload

@@ -39,13 +39,13 @@ struct Slot {
 
 #[derive(Debug)]
 struct Idle {
-    connection: BackendConnection,
+    connection: Box<BackendConnection>,
     since: Instant,
 }
 
 impl Pool {
     /// Takes the most recently used connection that still works.
-    pub(crate) fn take(&self, backend: &Backend, now: Instant) -> Option<BackendConnection> {
+    pub(crate) fn take(&self, backend: &Backend, now: Instant) -> Option<Box<BackendConnection>> {
         let mut slots = self.slots.borrow_mut();
         let slot = slot_mut(&mut slots, backend)?;
         while let Some(mut idle) = slot.idle.pop() {
@@ -61,7 +61,7 @@ impl Pool {
     }
 
     /// Stores a connection whose response is complete.
-    pub(crate) fn put(&self, backend: &Backend, connection: BackendConnection, now: Instant) {
+    pub(crate) fn put(&self, backend: &Backend, connection: Box<BackendConnection>, now: Instant) {
         let mut slots = self.slots.borrow_mut();
         let Some(slot) = slot_mut(&mut slots, backend) else {
             return;

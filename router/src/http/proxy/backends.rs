@@ -230,7 +230,7 @@ pub(super) async fn connect(
     worker: &Rc<Worker>,
     backend: &Arc<Backend>,
     purpose: Purpose,
-) -> Result<BackendConnection, Refusal> {
+) -> Result<Box<BackendConnection>, Refusal> {
     worker.statistics().backend_connections.add(1);
     let limit = worker.shared.limits.connect;
     let mesh_generation = worker.pool.mesh.get();
@@ -266,7 +266,7 @@ pub(super) async fn connect(
     };
     let mut connection = opened.map_err(|_| Refusal::BackendClosed)?;
     connection.mesh = mesh_generation;
-    Ok(connection)
+    Ok(Box::new(connection))
 }
 
 /// Probes a backend, and ejects it if nothing responds. Returns true only if it was already suspect, because a backend

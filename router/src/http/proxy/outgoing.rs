@@ -62,7 +62,7 @@ impl OutgoingRequest {
             let body = StreamedBody::new(body, Arc::clone(&client.activity));
             let upload = Rc::clone(&body.upload);
             record.set_upload(Rc::clone(&upload));
-            (RequestBody::Streamed(body), Some(upload))
+            (RequestBody::Streamed(Box::new(body)), Some(upload))
         };
 
         Self {
@@ -162,7 +162,7 @@ impl OutgoingRequest {
         let Some(RequestBody::Streamed(streamed)) = streamed else {
             return Ok(());
         };
-        let collected = CollectedBody::receive(streamed, buffer).await?;
+        let collected = CollectedBody::receive(*streamed, buffer).await?;
 
         // Some servers, such as those of WSGI and PHP, ignore a body that comes in chunks.
         if let Some(length) = collected.size_hint().exact() {
