@@ -1,16 +1,20 @@
 //! The file of one buffer: a queue of blocks. Everything here blocks.
 //!
 //! The file has no name, so nothing is left of it after a crash. The place of a block that was read is used again, so a
-//! body of any size can pass through a file that has reached its limit. It grows only into space that the heart's disk
-//! guard does not defend: no cache is deleted and no instance restarted for the sake of a slow visitor.
+//! body of any size can pass through a file that has reached its limit.
+//!
+//! A node whose disk is nearly full deletes old releases and caches, and finally restarts an instance. So files use
+//! only the space below that level. If others fill the disk, no file takes another block, and each is closed once it is
+//! read.
 
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Arc;
 
-use common::api::disks::DiskFill;
+use common::api::disks::{DiskFill, NEARLY_FULL_PERCENT};
 use common::id::ApplicationId;
 use rustix::fs::{Mode, OFlags};
 
@@ -57,7 +61,11 @@ impl BlockFile {
 
     /// Adds a block. Returns false if a limit or the disk does not allow it.
     pub(super) fn write(&mut self, block: &[u8]) -> bool {
-        let Some(offset) = self.free.pop().or_else(|| self.grow()) else {
+        let available = available_bytes(&self.budget.directory).unwrap_or(0);
+        if available == 0 {
+            return false;
+        }
+        let Some(offset) = self.free.pop().or_else(|| self.grow(available)) else {
             return false;
         };
 
@@ -80,19 +88,21 @@ impl BlockFile {
     }
 
     /// Claims the space for one more block, and returns its offset.
-    fn grow(&mut self) -> Option<u64> {
+    fn grow(&mut self, available: u64) -> Option<u64> {
         let offset = self.length;
         let new_length = offset + BLOCK_BYTES as u64;
-        if new_length > self.budget.request_bytes {
+        if new_length > self.budget.request_bytes || !self.space.grow(BLOCK_BYTES as u64, available) {
             return None;
         }
 
-        let directory = &self.budget.directory;
-        let fill = DiskFill { used: host::used_bytes(directory)?, free: host::free_bytes(directory)? };
-        if !self.space.grow(BLOCK_BYTES as u64, fill.spare()) {
-            return None;
-        }
         self.length = new_length;
         Some(offset)
     }
+}
+
+/// The bytes that can be written to the disk of a directory before the node starts to delete anything.
+fn available_bytes(directory: &Path) -> Option<u64> {
+    let fill = DiskFill { used: host::used_bytes(directory)?, free: host::free_bytes(directory)? };
+    let nearly_full = fill.used.saturating_add(fill.free) / 100 * NEARLY_FULL_PERCENT;
+    Some(nearly_full.saturating_sub(fill.used).min(fill.spare()))
 }

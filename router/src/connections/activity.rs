@@ -57,7 +57,7 @@ pub(crate) struct ClientTimeouts {
     pub(crate) body: u32,
     /// Between two writes to a client that reads slowly.
     pub(crate) write: u32,
-    /// Replaces the last three for a client that [may pause](Activity::allow_long_pauses).
+    /// Replaces the last two for a client that [may pause](Activity::allow_long_pauses).
     pub(crate) long_pause: u32,
     /// Without any answer from the client's machine.
     pub(crate) silence: u32,
@@ -138,6 +138,11 @@ impl Activity {
         self.may_pause.store(true, Ordering::Relaxed);
     }
 
+    /// True if the client speaks HTTP/2.
+    pub(crate) fn is_multiplexed(&self) -> bool {
+        self.is_multiplexed.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn may_pause(&self) -> bool {
         self.may_pause.load(Ordering::Relaxed)
     }
@@ -166,7 +171,7 @@ impl Activity {
         let requests = self.requests.load(Ordering::Relaxed).saturating_sub(1);
         self.requests.store(requests, Ordering::Relaxed);
         if requests == 0 {
-            self.read_deadline.store(self.deadline_in(self.pause_limit(self.limits.idle)), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(self.limits.idle), Ordering::Relaxed);
         }
     }
 
@@ -207,8 +212,8 @@ impl Activity {
             return false;
         }
 
-        let makes_no_progress = self.seconds_since_bytes() > self.limits.write;
-        let is_overdue = now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS;
+        let makes_no_progress = self.seconds_since_bytes() > self.write_limit();
+        let is_overdue = now.saturating_sub(idle_until) > self.pause_limit(FLUSH_LIMIT_SECONDS);
         makes_no_progress || is_overdue
     }
 
@@ -428,7 +433,8 @@ mod tests {
 
         activity.on_write(1);
         activity.on_request_end();
-        assert_eq!(expired_after(&clock, &activity, LIMITS.long_pause), None, "the socket may hold the end");
+        assert_eq!(expired_after(&clock, &activity, LIMITS.long_pause), Some(TimeoutKind::Idle));
+        assert!(!activity.is_stuck(clock.now()), "the socket may hold the end of the response");
 
         activity.on_request(http::Version::HTTP_11);
         activity.on_write_blocked();

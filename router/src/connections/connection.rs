@@ -1,7 +1,7 @@
 //! One connection of a client, from its arrival to its end.
 //!
 //! ```text
-//!  arrives ──> rests ──> hyper serves requests ──> lingers, when its client is still sending
+//!  arrives ──> rests ──> hyper serves requests ──> lingers, while its client is sending or has paused
 //!                ^── no request for a moment ──┘
 //! ```
 //! At any moment, most connections are idle. For an idle connection, only the socket is kept: hyper needs ten times as
@@ -55,7 +55,7 @@ pub(crate) fn serve(
 
         if let Some(socket) = client.activity.bypass.take_lingering() {
             // Boxed, like every rare wait, because each connection reserves room for this future.
-            Box::pin(watched.linger(linger::drain(socket))).await;
+            Box::pin(watched.linger(linger::drain(socket, &client.activity))).await;
         }
         drop(registration);
     }

@@ -3,10 +3,13 @@
 //! It sits below TLS, whose buffers accept more data than the client reads.
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use node::liveness::{PeerState, peer_state};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -50,6 +53,23 @@ impl TrackedSocket {
             self.pause_watch = None;
         }
         Ok(())
+    }
+}
+
+impl Drop for TrackedSocket {
+    /// Keeps the socket open for a paused client, because the kernel gives the peer of a closed socket only minutes.
+    fn drop(&mut self) {
+        let activity = &self.activity;
+        if !activity.may_pause() || activity.is_aborted() {
+            return;
+        }
+
+        let state = peer_state(self.stream.as_fd(), activity.silence_limit());
+        if matches!(state, Ok(PeerState::Behind { .. }))
+            && let Ok(socket) = SockRef::from(&self.stream).try_clone()
+        {
+            activity.bypass.set_lingering(socket);
+        }
     }
 }
 

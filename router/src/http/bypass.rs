@@ -51,7 +51,7 @@ pub(crate) struct Bypass {
     /// `output` has interim responses or a waiting task.
     has_output: AtomicBool,
     output: Mutex<PendingOutput>,
-    /// The socket, if its client is still sending after the last response.
+    /// The socket, if its client is still sending or reading after the last response.
     lingering: Mutex<Option<Socket>>,
 }
 
@@ -195,7 +195,7 @@ impl Bypass {
         Poll::Pending
     }
 
-    /// Stores the socket of a client that is still sending.
+    /// Stores the socket of a client that is still sending or reading.
     pub(crate) fn set_lingering(&self, socket: Socket) {
         *self.lingering.lock() = Some(socket);
     }

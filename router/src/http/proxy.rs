@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use common::time::Span;
-use http::header::{CONNECTION, STRICT_TRANSPORT_SECURITY};
+use http::header::{AUTHORIZATION, CONNECTION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 
@@ -269,7 +269,9 @@ async fn exchange(
         if let Some(proxy_secret) = record.proxy_secret() {
             prepared.outgoing.add_proxy_secret(proxy_secret.clone());
             // The reader of `pm logs` or of an export may pause, and so may the program that feeds an import.
-            record.client().activity.allow_long_pauses();
+            if prepared.outgoing.headers.contains_key(AUTHORIZATION) {
+                record.client().activity.allow_long_pauses();
+            }
         }
         if let Some(in_flight) = record.in_flight()
             && prepared.outgoing.upload.is_some()

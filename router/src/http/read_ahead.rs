@@ -86,7 +86,8 @@ impl ReadAheadBody {
         {
             *remaining = remaining.saturating_sub(frame.data_ref().map_or(0, Bytes::len) as u64);
         }
-        self.has_ended = next.is_none();
+        // Nothing follows trailers.
+        self.has_ended = next.as_ref().is_none_or(|frame| frame.as_ref().is_ok_and(Frame::is_trailers));
         Poll::Ready(next)
     }
 

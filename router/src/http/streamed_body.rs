@@ -61,6 +61,8 @@ impl Upload {
 pub(crate) enum UploadError {
     #[error("could not read the rest of the client's request")]
     Client(#[source] hyper::Error),
+    #[error("the client reset its stream in the middle of the body")]
+    Reset,
     #[error("the client sent nothing for too long")]
     Paused,
     #[error("the body is larger than the application accepts")]
@@ -106,6 +108,11 @@ impl StreamedBody {
                 upload.is_complete.set(incoming.is_end_stream());
             }
             Poll::Ready(Some(Err(_))) => upload.has_failed.set(true),
+            // hyper takes a reset of an HTTP/2 stream without an error code for the end of the body.
+            Poll::Ready(None) if activity.is_multiplexed() && !incoming.is_end_stream() => {
+                upload.has_failed.set(true);
+                return Poll::Ready(Some(Err(UploadError::Reset)));
+            }
             Poll::Ready(None) => {
                 activity.on_body_received();
                 upload.is_complete.set(true);

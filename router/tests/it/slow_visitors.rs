@@ -19,6 +19,9 @@ use crate::harness::{World, eventually, route, visitor};
 /// Several times what the sockets and hyper hold on the way to a [visitor](visitor::connect).
 const BODY_BYTES: usize = 1024 * 1024;
 
+/// Only with a token, a client of the API may pause for long.
+const TOKEN: &str = "authorization: Bearer token\r\n";
+
 const IN_FLIGHT: &str = "pm_router_requests_in_flight";
 const BUFFER_MEMORY: &str = "pm_router_buffer_memory_bytes";
 const BUFFER_DISK: &str = "pm_router_buffer_disk_bytes";
@@ -53,7 +56,7 @@ fn collecting_route(backends: &[(u64, SocketAddr)]) -> Route {
 /// Requests a page, and reads only the head of the response.
 async fn start_download(world: &World, host: &str) -> Wire {
     let mut wire = visitor::connect(world.address()).await;
-    wire.send(format!("GET / HTTP/1.1\r\nhost: {host}\r\n\r\n")).await;
+    wire.send(format!("GET / HTTP/1.1\r\nhost: {host}\r\n{TOKEN}\r\n")).await;
     let head = wire.read_head().await.unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     wire

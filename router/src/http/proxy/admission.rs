@@ -21,6 +21,7 @@ use crate::http::refusal::Refusal;
 use crate::http::{answer, headers};
 use crate::random::seed;
 use crate::rules::{CompiledRules, access, login, maintenance, password, paths, redirects};
+use crate::table::routes::CompiledRoute;
 use crate::worker::Worker;
 
 /// The reason why a request does not reach the application.
@@ -98,15 +99,17 @@ async fn wait_for_slot(
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
     let mut is_checked = false;
+    let mut ready_since = Instant::now();
     loop {
         let table_changed = worker.table_changed.notified();
         let Some(rules) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
         let verdict = if is_checked {
-            // Maintenance may have begun during the upload.
+            // Maintenance may have begun during the upload. `visit::recheck` applies new rules of access.
             maintenance::check(&rules.of_route.spec.restrictions, prepared.visitor_address).map_err(Diversion::from)
         } else {
+            visit.route = Some(Arc::clone(&rules.route));
             check(worker, &rules, prepared, visit)
         };
 
@@ -115,7 +118,7 @@ async fn wait_for_slot(
         let restrictions = &rules.of_route.spec.restrictions;
         if matches!(verdict, Err(Diversion::Refused(Refusal::Maintenance)))
             && held_count.load(Ordering::Relaxed) < HELD_MAX / 2
-            && let Some(until) = maintenance::hold_until(restrictions, prepared.visitor_address, record.started())
+            && let Some(until) = maintenance::hold_until(restrictions, prepared.visitor_address, ready_since)
         {
             let _held = HeldRequest::begin(held_count);
             if timeout_at(until.into(), table_changed).await.is_ok() {
@@ -127,6 +130,7 @@ async fn wait_for_slot(
         if !is_checked && prepared.outgoing.upload.is_some() {
             collection::collect(worker, record, prepared, visit.bucket).await?;
             is_checked = true;
+            ready_since = Instant::now();
             continue;
         }
 
@@ -152,12 +156,12 @@ fn find_rules(
     let route = host.for_path(|| prepared.outgoing.uri.path());
 
     record.set_statistics(&route.statistics);
-    visit.route = Some(Arc::clone(route));
-    Some(ApplicableRules { of_host: host.rules.clone()?, of_route: route.rules.clone()? })
+    Some(ApplicableRules { route: Arc::clone(route), of_host: host.rules.clone()?, of_route: route.rules.clone()? })
 }
 
 /// The rules of the hostname, and those of the route that serves the path.
 struct ApplicableRules {
+    route: Arc<CompiledRoute>,
     of_host: Arc<CompiledRules>,
     of_route: Arc<CompiledRules>,
 }
@@ -165,7 +169,7 @@ struct ApplicableRules {
 /// Applies the rules in their order. The first rule that refuses or redirects the request decides.
 fn check(
     worker: &Worker,
-    ApplicableRules { of_host: host_rules, of_route: rules }: &ApplicableRules,
+    ApplicableRules { of_host: host_rules, of_route: rules, .. }: &ApplicableRules,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {

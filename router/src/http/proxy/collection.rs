@@ -54,7 +54,7 @@ pub(super) async fn collect(
     let buffer = Buffer::new(Arc::clone(&worker.shared.buffers), route.application);
     prepared.outgoing.collect_body(buffer).await.map_err(|error| match error {
         UploadError::TooLarge => Refusal::BodyTooLarge,
-        UploadError::Client(_) | UploadError::Paused => Refusal::BadBody,
+        UploadError::Client(_) | UploadError::Reset | UploadError::Paused => Refusal::BadBody,
         UploadError::Buffer(_) => Refusal::Overloaded,
     })
 }

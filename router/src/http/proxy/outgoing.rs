@@ -162,10 +162,11 @@ impl OutgoingRequest {
         let Some(RequestBody::Streamed(streamed)) = streamed else {
             return Ok(());
         };
+        let has_length = streamed.size_hint().exact().is_some();
         let collected = CollectedBody::receive(*streamed, buffer).await?;
 
         // Some servers, such as those of WSGI and PHP, ignore a body that comes in chunks.
-        if let Some(length) = collected.size_hint().exact() {
+        if !has_length && let Some(length) = collected.size_hint().exact() {
             self.headers.remove(TRANSFER_ENCODING);
             self.headers.insert(CONTENT_LENGTH, length.into());
         }

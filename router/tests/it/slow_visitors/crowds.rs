@@ -10,12 +10,14 @@ use futures_util::future::join_all;
 use router::BufferLimits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use testing::{SmallDisk, need, require};
+use tokio::process::Command;
 
 use super::{
-    BODY_BYTES, BUFFER_DISK, BUFFER_FILES, BUFFER_MEMORY, IN_FLIGHT, LIMITS_REACHED, collecting_route,
-    head_with_length, length_header, serve_content, start_download, start_upload, wait_until_all_is_freed,
+    BODY_BYTES, BUFFER_DISK, BUFFER_FILES, BUFFER_MEMORY, IN_FLIGHT, LIMITS_REACHED, collecting_route, length_header,
+    start_download, start_upload, wait_until_all_is_freed,
 };
-use crate::harness::backend::{Application, Script};
+use crate::harness::backend::Application;
+use crate::harness::program::{Port, Program, server_dir};
 use crate::harness::visitor::{self, content};
 use crate::harness::wire::Wire;
 use crate::harness::{World, eventually};
@@ -26,7 +28,7 @@ const LIMITS: BufferLimits =
 /// Needs a file, even without its last byte.
 const UPLOAD_BYTES: usize = 160 * 1024;
 /// The memory of a slow visitor apart from its buffer: hyper's buffers for both connections, the parts that are on
-/// their way, and the test's own client and backend.
+/// their way, and the test's own sockets.
 const CONNECTION_MAX_BYTES: u64 = 640 * 1024;
 
 /// A router with a crowded application, which has one hostname for downloads and one for uploads, and a neighbor.
@@ -34,7 +36,7 @@ struct Crowd {
     world: World,
     downloads: Vec<Wire>,
     uploads: Vec<Wire>,
-    _backends: (Script, Application),
+    _backends: (Program, Application),
 }
 
 impl Crowd {
@@ -43,7 +45,7 @@ impl Crowd {
         let files = getrlimit(Resource::Nofile);
         setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
 
-        let source = serve_content(head_with_length("")).await;
+        let source = start_file_server().await;
         let sink = Application::start("one").await;
         let world = World::start_with(|config| {
             config.data_dir = directory.to_owned();
@@ -82,6 +84,27 @@ impl Crowd {
 
         wait_until_all_is_freed(&self.world).await;
     }
+}
+
+/// Serves the downloads from another process, because this process may not have four descriptors for each visitor.
+async fn start_file_server() -> Program {
+    let port = Port::reserve();
+    let directory = server_dir();
+    let configuration = format!(
+        "daemon off; master_process off; pid nginx.pid; events {{ worker_connections 8192; }}
+        http {{
+            access_log off; send_timeout 1h;
+            client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+            server {{ listen {} sndbuf=32k; root .; }}
+        }}",
+        port.address
+    );
+    fs::write(directory.path().join("nginx.conf"), configuration).unwrap();
+    fs::write(directory.path().join("index.html"), content(BODY_BYTES)).unwrap();
+
+    let mut command = Command::new(need::NGINX.path());
+    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(directory.path());
+    Program::start(&mut command, port, directory).await
 }
 
 async fn start_slow_upload(world: &World, host: &str) -> Wire {

@@ -140,6 +140,33 @@ async fn response_that_breaks_off_delivers_its_buffer_and_does_not_look_complete
 }
 
 #[tokio::test]
+async fn compressed_response_with_unannounced_trailers_is_complete() {
+    let backend = Script::start(|stream, _| async move {
+        // Random bytes stay large enough to be read ahead.
+        let mut body = vec![0; 256 * 1024];
+        getrandom::fill(&mut body).unwrap();
+
+        let mut wire = Wire::new(stream);
+        wire.read_head().await.unwrap();
+        wire.send("HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ntransfer-encoding: chunked\r\n\r\n").await;
+        wire.send(format!("{:x}\r\n", body.len())).await;
+        wire.send(body).await;
+        wire.send("\r\n0\r\nserver-timing: total\r\n\r\n").await;
+    })
+    .await;
+    let world = World::start().await;
+    let mut site = route(&[(1, backend.address)]);
+    site.rules.forwarding.compress = true;
+    world.publish(&[("one.test", site)]).await;
+
+    let mut wire = Wire::connect(world.address()).await;
+    wire.send("GET / HTTP/1.1\r\nhost: one.test\r\naccept-encoding: gzip\r\nconnection: close\r\n\r\n").await;
+
+    assert!(wire.read_head().await.unwrap().contains("content-encoding: gzip"));
+    assert!(wire.read_to_end().await.ends_with(b"\r\n0\r\n\r\n"));
+}
+
+#[tokio::test]
 async fn response_beyond_the_limit_of_its_buffer_is_streamed() {
     let limit = 128 * 1024;
     let backend = serve_content(head_with_length("")).await;

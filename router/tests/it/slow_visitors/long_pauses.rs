@@ -10,8 +10,8 @@ use common::secret::Secret;
 use router::ApiProxy;
 
 use super::{
-    BODY_BYTES, BUFFER_FILES, IN_FLIGHT, head_with_length, length_header, serve_content, start_download, start_upload,
-    wait_until_all_is_freed,
+    BODY_BYTES, BUFFER_FILES, IN_FLIGHT, TOKEN, head_with_length, length_header, serve_content, start_download,
+    start_upload, wait_until_all_is_freed,
 };
 use crate::harness::backend::{Application, Script};
 use crate::harness::program::Port;
@@ -136,11 +136,39 @@ async fn client_that_dies_during_a_pause_is_noticed_long_before_the_limit() {
 }
 
 #[tokio::test]
+async fn end_of_a_transfer_waits_for_its_paused_client_after_the_connection_is_done() {
+    // More than the client's socket takes, but less than both sockets together.
+    let length = 72 * 1024;
+    let api = Application::start("api").await;
+    let world = start_world(api.address, Duration::from_hours(1)).await;
+
+    let mut wire = start_upload(&world, "api.test", &(length_header(length) + TOKEN + "connection: close\r\n")).await;
+    wire.send(content(length)).await;
+    host::delay(PAUSE).await;
+
+    assert_eq!(world.metric("pm_router_connections_open"), 1.0);
+    assert!(wire.read_answer().await.unwrap().body == content(length));
+}
+
+#[tokio::test]
+async fn visitor_of_the_console_may_not_pause_for_long() {
+    let api = serve_content(head_with_length("")).await;
+    let world = start_world(api.address, Duration::from_hours(1)).await;
+
+    let mut wire = visitor::connect(world.address()).await;
+    wire.send("GET / HTTP/1.1\r\nhost: api.test\r\n\r\n").await;
+    wire.read_head().await.unwrap();
+
+    wait_until_all_is_freed(&world).await;
+    assert_eq!(world.metric("pm_router_requests_aborted_total"), 1.0);
+}
+
+#[tokio::test]
 async fn upload_to_the_api_may_pause() {
     let api = Application::start("api").await;
     let world = start_world(api.address, Duration::from_hours(1)).await;
 
-    let mut wire = start_upload(&world, "api.test", &length_header(4)).await;
+    let mut wire = start_upload(&world, "api.test", &(length_header(4) + TOKEN)).await;
     wire.send("ab").await;
     host::delay(PAUSE).await;
     wire.send("cd").await;

@@ -206,6 +206,47 @@ async fn maintenance_that_begins_during_an_upload_applies_to_it() {
 }
 
 #[tokio::test]
+async fn address_that_is_blocked_during_its_upload_is_refused() {
+    let application = Application::start("one").await;
+    let world = World::start().await;
+    let mut site = collecting_route(&[(1, application.address)]);
+    site.rules.forwarding.compress = true;
+    world.publish(&[("one.test", site.clone())]).await;
+    let mut wire = send_first_half(&world).await;
+    wait_for_files(&world, 1).await;
+
+    site.rules.restrictions.blocked.push("127.0.0.0/8".parse().unwrap());
+    world.publish(&[("one.test", site)]).await;
+    wire.send(&content(UPLOAD_BYTES)[HALF..]).await;
+
+    assert_eq!(wire.read_answer().await.unwrap().header("x-pm-router-error"), Some("address_denied"));
+}
+
+#[tokio::test]
+async fn http_2_upload_that_is_reset_without_an_error_code_never_reaches_the_application() {
+    // Each frame starts with its length, type, flags and stream.
+    const SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
+    const POST_TO_ONE_TEST: &[u8] = b"\0\0\x0d\x01\x04\0\0\0\x01\x83\x86\x84\x01\x08one.test";
+    const DATA: &[u8] = b"\0\0\x04\0\0\0\0\0\x01half";
+    const RESET_WITHOUT_ERROR: &[u8] = b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\0";
+
+    let application = Application::start("one").await;
+    let world = World::start_with(|config| config.workers = 1).await;
+    world.publish(&[("one.test", collecting_route(&[(1, application.address)]))]).await;
+    let mut wire = Wire::connect(world.address()).await;
+    wire.send([b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", SETTINGS, POST_TO_ONE_TEST, DATA].concat()).await;
+    eventually("the upload is buffered", || world.metric(BUFFER_MEMORY) > 0.0).await;
+    // This leaves a connection in the pool, to which a request is written without waiting.
+    assert_eq!(world.text("one.test").await, "one");
+
+    wire.send(RESET_WITHOUT_ERROR).await;
+
+    wait_until_all_is_freed(&world).await;
+    assert_eq!(world.text("one.test").await, "one");
+    assert_eq!(application.requests(), 2);
+}
+
+#[tokio::test]
 async fn streamed_upload_that_keeps_another_visitor_waiting_is_reported() {
     let (busy_backend, _) = Script::recording(|_| None).await;
     let world = World::start().await;
