@@ -47,6 +47,8 @@ impl BackupRunner {
         if let Some(backup) = due.order.source() {
             if !self.is_loaded(due) {
                 transfer.admit().await?;
+            }
+            if attempt.tried.is_empty() {
                 for warning in backup.warnings() {
                     self.log(due, &format!("the backup has a warning: {}", warning.message)).await;
                 }

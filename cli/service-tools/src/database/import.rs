@@ -141,14 +141,16 @@ impl Client<'_> {
         }
         drop(input);
         let status = child.wait().map_err(|error| io_error(&error))?;
-        let (warning, results) = join_thread(output)?;
+        let (ValueWarnings { bad_string: warning, cut_value }, results) = join_thread(output)?;
         let failure = join_thread(errors)?;
 
         if let Err(CopyError::Refused(reason)) = copied {
             return Err(refused(reason));
         }
         if status.success() && copied.is_ok() && warning.is_none() {
-            for notice in rules.notices() {
+            let cut_value =
+                cut_value.map(|line| format!("a value did not fit its column, and there may be more: {line}"));
+            for notice in rules.notices().into_iter().chain(cut_value) {
                 print_notice(&notice);
             }
             return Ok(results);
@@ -174,20 +176,26 @@ impl Client<'_> {
     }
 }
 
-/// Copies the results of queries, without warnings. Returns the first warning about a string that the server changed.
-fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result<Option<String>> {
+/// The first warnings of MySQL about values that it has changed.
+struct ValueWarnings {
+    /// A string is not in its character set, which fails the import.
+    bad_string: Option<String>,
+    cut_value: Option<String>,
+}
+
+/// Copies the results of queries to `output`, without warnings.
+fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result<ValueWarnings> {
     let mut line = Vec::new();
-    let mut has_cut_value = false;
+    let mut cut_value = None;
 
     while from.read_until(b'\n', &mut line)? > 0 {
         let is_warning = WARNING_PREFIXES.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
         let text = String::from_utf8_lossy(&line);
         if is_warning && text.contains(BAD_STRING_ERROR) {
-            return Ok(Some(text.trim_end().to_owned()));
+            return Ok(ValueWarnings { bad_string: Some(text.trim_end().to_owned()), cut_value });
         }
-        if text.starts_with(CUT_VALUE_WARNING) && !has_cut_value {
-            has_cut_value = true;
-            print_notice(&format!("a value did not fit its column, and there may be more: {}", text.trim_end()));
+        if text.starts_with(CUT_VALUE_WARNING) && cut_value.is_none() {
+            cut_value = Some(text.trim_end().to_owned());
         }
         if !is_warning {
             output.write_all(&line)?;
@@ -196,7 +204,7 @@ fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result
     }
 
     output.flush()?;
-    Ok(None)
+    Ok(ValueWarnings { bad_string: None, cut_value })
 }
 
 fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {

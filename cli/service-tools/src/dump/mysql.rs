@@ -5,6 +5,7 @@
 //! [`values`] can replace the values in its rows that belong to the other server.
 
 mod qualifiers;
+mod sequences;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -80,6 +81,7 @@ pub(crate) struct Mysql {
     non_utf8_line: Option<u64>,
     /// True from the statement that turns off foreign keys until the next table.
     has_checks_to_disable: bool,
+    has_stand_ins: bool,
     qualifiers: Qualifiers,
     /// The table that was created last, unless it may have changed since.
     table: Option<Table>,
@@ -104,10 +106,23 @@ impl Mysql {
             notices: BTreeSet::new(),
             non_utf8_line: None,
             has_checks_to_disable: false,
+            has_stand_ins: false,
             qualifiers: Qualifiers::default(),
             table: None,
             rewriter: None,
         }
+    }
+
+    /// The statements without which the server might refuse a table or its rows.
+    fn prepare_table(&mut self, statement: &Statement<'_>) -> String {
+        let mut statements = sequences::create_stand_ins(statement, &self.qualifiers);
+        self.has_stand_ins |= !statements.is_empty();
+
+        if std::mem::take(&mut self.has_checks_to_disable) {
+            let delimiter = String::from_utf8_lossy(&statement.lexer.delimiter);
+            statements += &format!("{DISABLE_OTHER_CHECKS}{delimiter} ");
+        }
+        statements
     }
 
     /// True for a trigger that uses a column which its table has lost. A server keeps such a trigger, but refuses to
@@ -205,9 +220,9 @@ impl Rules for Mysql {
         changes.extend(definer_or_database(statement).map(|range| (range, String::new())));
         changes.extend(self.qualifiers.in_definition(statement, head).into_iter().map(|range| (range, String::new())));
         self.has_checks_to_disable |= self.server.is_mariadb && head.starts_with(DISABLE_FOREIGN_KEYS);
-        if head.starts_with("CREATE TABLE ") && std::mem::take(&mut self.has_checks_to_disable) {
-            let delimiter = String::from_utf8_lossy(&statement.lexer.delimiter);
-            changes.push((0..0, format!("{DISABLE_OTHER_CHECKS}{delimiter} ")));
+        if head.starts_with("CREATE TABLE ") {
+            let preparation = self.prepare_table(statement);
+            changes.extend((!preparation.is_empty()).then_some((0..0, preparation)));
         }
         if changes.is_empty() {
             return Ok(Decision::Keep);
@@ -254,6 +269,10 @@ impl Rules for Mysql {
         Some(format!(
             "the dump is not in the character set that it names: line {line} has the first string that is not UTF-8"
         ))
+    }
+
+    fn last_statements(&self) -> Vec<u8> {
+        if self.has_stand_ins { sequences::drop_stand_ins().into_bytes() } else { Vec::new() }
     }
 
     fn notices(&self) -> Vec<String> {

@@ -74,6 +74,11 @@ impl Qualifiers {
         }
     }
 
+    /// True if the dump has created a table, a view or a sequence with this name.
+    pub(super) fn has_table(&self, name: &str) -> bool {
+        self.tables.contains(name)
+    }
+
     /// The names of the database in a statement, each with its dot.
     pub(super) fn in_definition(&self, statement: &Statement<'_>, head: &str) -> Vec<Range<usize>> {
         let tokens: Vec<Token> = statement.tokens().collect();

@@ -46,7 +46,9 @@ fn table_with_the_name_of_its_database_keeps_its_columns() {
 
 #[test]
 fn default_uses_the_sequence_of_its_own_database() {
-    check_qualifiers("-- Host: db    Database: clone", "CREATE TABLE `a` (`id` int DEFAULT nextval(§`ids`));\n");
+    let statements = "CREATE SEQUENCE `ids`;\nCREATE TABLE `a` (`id` int DEFAULT nextval(§`ids`));\n";
+
+    check_qualifiers("-- Host: db    Database: clone", statements);
 }
 
 #[test]
