@@ -55,7 +55,7 @@ mod tests {
     fn archive_with_the_text_of_a_list_is_not_that_list() {
         let list = list(&["code"]);
 
-        let archive = Digest::of(format!("{} 4\n", list.parts[0].digest).as_bytes());
+        let archive = Digest::of(format!("{} 4\n", Digest::of(b"code")).as_bytes());
 
         assert!(!archive.is_list());
         assert_ne!(archive, list.reference().digest);

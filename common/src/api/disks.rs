@@ -59,7 +59,7 @@ impl DiskFill {
 
     /// The bytes that can be written before the disk's guard deletes caches. A router's buffers use only these.
     pub fn spare(self) -> u64 {
-        self.free.saturating_sub(2 * self.margin())
+        self.free.saturating_sub(self.margin().saturating_mul(2))
     }
 }
 

@@ -106,7 +106,7 @@ fn extract_into(
             }
             EntryKind::Directory => summary.directories += 1,
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } | EntryKind::Special { .. } => {
-                summary.links += 1
+                summary.links += 1;
             }
         }
         write_entry(&mut index, &entry).map_err(index_error)?;

@@ -60,7 +60,11 @@ impl LogCommand for RecordIncompleteRestore {
 
         let name = match &order.kind {
             OrderKind::Copy { name, .. } => name.clone(),
-            _ => unused_name(application).ok_or_else(|| stale("the copy has no name"))?,
+            OrderKind::BackUp(_)
+            | OrderKind::Adopt(_)
+            | OrderKind::Restore { .. }
+            | OrderKind::Import(_)
+            | OrderKind::Move { .. } => unused_name(application).ok_or_else(|| stale("the copy has no name"))?,
         };
         let argument = state.application_argument(self.application);
         let message = format!(
