@@ -27,6 +27,9 @@ use layout::Layout;
 
 use super::limits::Limits;
 
+/// The block size of most file systems.
+const BLOCK_BYTES: u64 = 4096;
+
 /// The mode and time of an entry.
 #[derive(Clone, Copy, Debug)]
 struct EntryMetadata {

@@ -6,7 +6,6 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -14,15 +13,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use hyper::body::{Frame, SizeHint};
+use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use crate::buffer::Buffer;
 use crate::http::backend_body::{BackendBody, BodyError, NextFrame};
-use crate::http::record::Record;
+use crate::http::record::{BackendTurn, Record};
 use crate::upstream::in_flight::InFlight;
-use crate::worker::Worker;
 
 /// The beginning of a response that needs no task: hyper and the socket take this much, however slow the client is.
 pub(crate) const DIRECT_BYTES: u64 = 32 * 1024;
@@ -39,15 +37,6 @@ pub(crate) fn is_wanted(record: &Record, headers: &HeaderMap) -> bool {
     let is_declined = headers.get(BUFFERING_HEADER).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"no"));
     let route = record.in_flight().map(InFlight::route);
     !is_declined && route.is_some_and(|route| route.speaks_http1 && !route.is_api())
-}
-
-/// Everything that a request occupies only until its backend has sent the whole response.
-#[derive(Debug)]
-pub(crate) struct BackendTurn {
-    pub(crate) worker: Rc<Worker>,
-    pub(crate) in_flight: InFlight,
-    /// The request's turn within the application's limit on concurrent requests.
-    pub(crate) _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The client's side of a response that is read ahead. Dropping it ends the task.

@@ -13,7 +13,6 @@ use hyper::body::Body;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connections::client::Client;
-use crate::http::read_ahead::BackendTurn;
 use crate::http::refusal::Refusal;
 use crate::http::streamed_body::{Progress, Upload};
 use crate::statistics::RouteStatistics;
@@ -62,6 +61,15 @@ pub(crate) struct Record {
     logged_head: Option<LoggedHead>,
     /// The request's turn within the application's limit on concurrent requests.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Everything that a request occupies only until its backend has sent the whole response.
+#[derive(Debug)]
+pub(crate) struct BackendTurn {
+    pub(crate) worker: Rc<Worker>,
+    pub(crate) in_flight: InFlight,
+    /// The request's turn within the application's limit on concurrent requests.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Parts of the request's head that only the log needs.

@@ -19,8 +19,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, linkat, openat};
 use super::super::copy::copy_content;
 use super::super::pack::NO_TIME;
 use super::archive::{Archive, Entry, EntryKind, EntryOwner};
-use super::layout::BLOCK_BYTES;
-use super::{EntryMetadata, Limits, Owners, UnpackError, UnpackSummary, create_or_remove, stream};
+use super::{BLOCK_BYTES, EntryMetadata, Limits, Owners, UnpackError, UnpackSummary, create_or_remove, stream};
 
 const INDEX: &str = "index";
 

@@ -20,13 +20,10 @@ use rustix::fs::{
 use rustix::path::Arg;
 
 use super::extracted::Extracted;
-use super::{EntryMetadata, Limits, UnpackError, UnpackSummary};
+use super::{BLOCK_BYTES, EntryMetadata, Limits, UnpackError, UnpackSummary};
 
 /// All file systems of Linux refuse longer names.
 const NAME_MAX_BYTES: usize = 255;
-
-/// The block size of most file systems.
-pub(super) const BLOCK_BYTES: u64 = 4096;
 
 /// The mode of a directory while it is being filled. Its own mode is set afterwards.
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);

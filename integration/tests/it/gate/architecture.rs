@@ -429,10 +429,13 @@ fn only_the_listed_files_choose_code_by_the_system() {
             "cli/src/main.rs",
             "common/client/src/lib.rs",
             "common/client/src/transport/http.rs",
+            "common/client/src/transport/uploads.rs",
             "common/client/src/transport.rs",
             "common/host/src/lib.rs",
             "common/node/src/lib.rs",
+            "common/node/src/liveness.rs",
             "common/package/src/lib.rs",
+            "common/package/src/parts.rs",
         ]
     );
 }
