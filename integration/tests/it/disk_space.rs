@@ -1,6 +1,6 @@
 //! Disk space can be seen and freed: by deleting an application, by old versions, and by rows on a full disk.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::disks::NodeDisk;
@@ -33,6 +33,16 @@ async fn deploy_noise(dev: &DevProcess, name: &str, text: &str) -> Result<()> {
     let mut noise = std::io::Read::take(std::fs::File::open("/dev/urandom")?, 2 * MEGABYTE);
     std::io::copy(&mut noise, &mut std::fs::File::create(site.path().join("site/noise"))?)?;
     deploy(dev, &site).await.map(drop)
+}
+
+/// The copies of noise below a directory, packed or not. Files may vanish meanwhile.
+fn count_noise(directory: &Path) -> usize {
+    let count = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => count_noise(&entry.path()),
+        Ok(metadata) => usize::from(metadata.len() >= 2 * MEGABYTE),
+        Err(_) => 0,
+    };
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(count).sum()
 }
 
 async fn measure(dev: &DevProcess) -> Result<NodeDisk> {
@@ -94,9 +104,8 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
     let output = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
     ensure!(output.contains("% full") && output.contains("shop"), "{output}");
 
-    let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let stored = || entries(dev.data().join("pacemaker/packages")).flat_map(|shard| entries(shard.path())).count();
-    let unpacked = || entries(dev.data().join("heart/packages")).filter(|entry| entry.file_name() != "partial").count();
+    let stored = || count_noise(&dev.data().join("pacemaker/packages"));
+    let unpacked = || count_noise(&dev.data().join("heart/packages"));
     ensure!((stored(), unpacked()) == (5, 5));
 
     for version in ["1", "2"] {

@@ -29,7 +29,8 @@ fn library() -> Vec<u8> {
 /// An instance of the release with this number, which has the library and its own code.
 fn release(node: &Node, application: u64, number: u64) -> AssignedInstance {
     let mut worker = sandboxed_worker(node, application, number, VANDAL);
-    worker.package = node.pacemaker.store_parts(vec![pack(&[("code", &number.to_string())]), library()]);
+    let code = pack(&[("code", &number.to_string()), ("worker.sh", VANDAL)]);
+    worker.package = node.pacemaker.store_parts(vec![code, library()]);
     worker.subject.version_id = VersionId(number);
     worker.subject.part_times = vec![Timestamp(1_700_000_000_000 + number * 1000), Timestamp(1_600_000_000_000)];
     worker
