@@ -15,8 +15,8 @@ use super::{node_with, sandboxed_worker, wait_for_output};
 use crate::node::{Node, eventually, pack};
 
 /// Prints the shared file and its own, and then overwrites both.
-const VANDAL: &str = "echo $(cat library code); chmod 666 library; echo harm >library; echo harm >code; echo done; \
-     exec sleep 1000";
+const VANDAL: &str = "echo $(cat library) $(cat code); chmod 666 library; echo harm >library; echo harm >code; \
+     echo done; exec sleep 1000";
 
 async fn layered_node() -> Node {
     node_with(need::SANDBOXES, |isolation| isolation.files == Files::Layered).await.0

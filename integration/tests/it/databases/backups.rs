@@ -168,16 +168,17 @@ async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-    // The row was valid when it was written, but would be refused now.
-    let broken = "CREATE FUNCTION valid(a int) RETURNS bool AS 'SELECT true' LANGUAGE sql; \
-        CREATE TABLE notes (a int CHECK (valid(a))); INSERT INTO notes VALUES (1); \
-        CREATE OR REPLACE FUNCTION valid(a int) RETURNS bool AS 'SELECT false' LANGUAGE sql;";
+    // The rows were unique when they were written, but their index could not be built again.
+    let broken = "CREATE FUNCTION code(a int) RETURNS int IMMUTABLE AS 'SELECT a' LANGUAGE sql; \
+        CREATE TABLE notes (a int); CREATE UNIQUE INDEX one_code ON notes (code(a)); \
+        INSERT INTO notes VALUES (1), (2); \
+        CREATE OR REPLACE FUNCTION code(a int) RETURNS int IMMUTABLE AS 'SELECT 0' LANGUAGE sql;";
     shell(&dev, "shop db", broken).await?;
 
     pm(&dev, "service backup shop").await?;
 
     let failure = wait_tested(&dev, "shop", 1).await?["failure"].to_string();
-    assert!(failure.contains("notes_a_check"), "{failure}");
+    assert!(failure.contains("one_code"), "{failure}");
     let status = pm(&dev, "status shop").await?;
     assert!(status.contains("could not be restored in a test"), "{status}");
     dev.mark_passed();
