@@ -38,7 +38,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -309,18 +309,31 @@ def time_of_storage(package: Path) -> float:
         return 0
 
 
+@cache
+def image_files(archive: Path) -> dict[str, bytes]:
+    """The files of images in a package or in one of its parts, by their names."""
+    try:
+        files = entries(archive.read_bytes())
+    except FileNotFoundError:
+        return {}
+    return {posixpath.basename(path): content for path, _, content in files if path.startswith("/.pm-images/")}
+
+
+def newest_file(name: str) -> bytes:
+    """A file of an image, from the newest archive that has it. An unchanged layer is in an older part."""
+    archives = Path(os.environ["DATA"], "pacemaker/packages").glob("??/*")
+    for archive in sorted(archives, key=time_of_storage, reverse=True):
+        if name in image_files(archive):
+            return image_files(archive)[name]
+    sys.exit(f"could not find a package with {name}: is DATA the cluster's data directory?")
+
+
 def newest_image() -> Image:
     """Reads the image that the cluster stored last."""
-    packages = Path(os.environ["DATA"], "pacemaker/packages").glob("??/*")
-    for package in sorted(packages, key=time_of_storage, reverse=True):
-        archive = entries(package.read_bytes())
-        files = {posixpath.basename(path): content for path, _, content in archive if path.startswith("/.pm-images/")}
-        if files:
-            manifest = json.loads(files["manifest.json"])
-            blobs = [manifest["config"], *manifest["layers"]]
-            config, *layers = (files[blob["digest"].partition(":")[2]] for blob in blobs)
-            return Image(config, layers)
-    sys.exit("could not find a package with an image: is DATA the cluster's data directory?")
+    manifest = json.loads(newest_file("manifest.json"))
+    blobs = [manifest["config"], *manifest["layers"]]
+    config, *layers = (newest_file(blob["digest"].partition(":")[2]) for blob in blobs)
+    return Image(config, layers)
 
 
 def build_with_pm(case: Case, application: str, notices: set[str], project: Path, phase: str) -> Image:
