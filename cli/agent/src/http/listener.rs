@@ -46,10 +46,10 @@ const NODE_HEAD_LIMIT: Duration = Duration::from_secs(120);
 const ANONYMOUS_HEAD_LIMIT: Duration = Duration::from_secs(30);
 /// Concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
-/// How long a client's machine may answer nothing. A machine that loses power closes no connection, and a watch would
+/// The timeout for a silent client machine. A machine that loses power closes no connection, and a watch would
 /// otherwise keep it for a quarter of an hour.
 const SILENCE_LIMIT: Interval = Interval::new("peer_silence", Duration::from_secs(30));
-/// How long an HTTP/2 connection may be silent before a ping, and how long the answer may take.
+/// The idle time of an HTTP/2 connection before a ping, and also the timeout for the answer.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The wait after the process has run out of descriptors.

@@ -35,7 +35,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const LINES_MAX: usize = 20;
 /// Lines of `tar` that only say that it failed, but not why.
 const GENERIC_ERRORS: [&str; 2] = ["tar: Exiting with failure", "tar: Error is not recoverable"];
-/// What follows the name of a file that `tar` could not read.
+/// The text after the name of a file that `tar` could not read.
 const FAILED_READ: &str = ": Warning: ";
 
 /// Writes an archive, in which the copies replace the original databases. Returns the files that could not be read.
@@ -186,7 +186,7 @@ impl Drop for TarProcess {
     }
 }
 
-/// What `tar` has written to standard error.
+/// The error output of `tar`.
 #[derive(Default)]
 struct TarMessages {
     unreadable: Vec<FileFailure>,

@@ -15,7 +15,7 @@ use crate::database::print_notice;
 use crate::error::ToolError;
 use crate::{failed, report};
 
-/// What can be wrong with a file, from the lesser fault to the greater.
+/// The faults of a file, in order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum FileFault {
     /// SQLite databases that are damaged or locked. The archive has their bytes.

@@ -25,7 +25,7 @@ use super::{Decision, Rules};
 /// A query for the version, for whether timestamps reach 2106, and for the collations that the server knows.
 pub(crate) const INFO_QUERY: &str = "SELECT VERSION(), FROM_UNIXTIME(4294967295) IS NOT NULL; SHOW COLLATION";
 
-/// How `mysqldump` and similar programs turn off the checks of foreign keys.
+/// The text with which `mysqldump` and similar programs turn off the checks of foreign keys.
 const DISABLE_FOREIGN_KEYS: &str = "SET @ OLD_FOREIGN_KEY_CHECKS = ";
 /// What MariaDB must not check either, once such a dump creates a table: a working database can have old rows that fail
 /// a `CHECK`, and tables whose rows could become too large.

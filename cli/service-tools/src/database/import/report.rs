@@ -28,7 +28,7 @@ struct FailedStatement {
     error: String,
 }
 
-/// What became of a failed statement.
+/// The outcome of a failed statement.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum FailureOutcome {

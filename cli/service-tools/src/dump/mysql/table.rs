@@ -10,7 +10,7 @@ const HARMLESS_STATEMENTS: [&str; 6] = ["ALTER DATABASE ", "COMMIT ", "LOCK ", "
 const OTHER_PARTS: [&str; 11] =
     ["CHECK", "CONSTRAINT", "FOREIGN", "FULLTEXT", "INDEX", "KEY", "PERIOD", "PRIMARY", "SPATIAL", "UNIQUE", "VECTOR"];
 
-/// Where the values of a column come from.
+/// The source of a column's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnRole {
     Ordinary,

@@ -1,4 +1,4 @@
-//! What the rules for MySQL change in names, rows and triggers.
+//! The changes that the rules for MySQL make to names, rows and triggers.
 
 use super::Mysql;
 use crate::dump::script::STATEMENT_MAX_BYTES;

@@ -12,7 +12,7 @@ use crate::dump::statement::Statement;
 pub(super) const END_IN_2038: &[u8] = b"'2038-01-19 03:14:07.999999'";
 pub(super) const END_IN_2106: &[u8] = b"'2106-02-07 06:28:15.999999'";
 
-/// What matters about the server that loads the rows.
+/// The properties of the server that loads the rows.
 #[derive(Clone, Copy)]
 pub(super) struct ServerTraits {
     pub(super) is_mariadb: bool,

@@ -18,7 +18,7 @@ const HISTORY_QUERY: &str = "SHOW VARIABLES LIKE 'system_versioning_insert_histo
 
 /// The engines whose tables show rows that are stored elsewhere.
 const PROXY_ENGINES: [&str; 7] = ["CONNECT", "FEDERATED", "MRG_ISAM", "MRG_MYISAM", "OQGRAPH", "SPIDER", "VP"];
-/// What a server shows instead of an expression for the two times of a versioned row.
+/// The text that a server shows instead of an expression for the two times of a versioned row.
 const PERIOD_EXPRESSIONS: [&str; 2] = ["ROW START", "ROW END"];
 /// The names of these columns if the table does not declare them.
 const IMPLICIT_PERIOD: [&str; 2] = ["row_start", "row_end"];
@@ -28,7 +28,7 @@ const TEXT_TYPES: [&str; 9] = ["date", "datetime", "inet4", "inet6", "json", "ti
 /// The character sets whose text is the same after a conversion to UTF-8 and back.
 const CONVERTIBLE_CHARACTER_SETS: [&str; 4] = ["latin1", "utf8", "utf8mb3", "utf8mb4"];
 
-/// How the values of a column are read and written, so that they stay the same.
+/// The encoding that keeps the values of a column exact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueFormat {
     Number,
@@ -48,7 +48,7 @@ pub(super) struct Column {
     pub(super) format: ValueFormat,
 }
 
-/// What becomes of the earlier versions of a table's rows.
+/// The treatment of the earlier versions of a table's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum History {
     /// The table has none.
