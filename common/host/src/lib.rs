@@ -14,6 +14,7 @@ mod mount;
 pub mod port;
 mod random;
 mod removal;
+pub mod screen;
 mod size;
 mod tasks;
 mod tcp;

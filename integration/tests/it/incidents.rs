@@ -144,6 +144,7 @@ async fn status_names_a_lock_a_crashing_worker_a_cron_and_a_backup_until_their_r
         "`worker` keeps crashing",
         "KeyError: 'SMTP_HOST'",
         "the cron `web/invoices` failed",
+        "ValueError: no tax rate",
         "the last backup of `db` failed",
         "one_code",
         "`pm env set shop SMTP_HOST`",

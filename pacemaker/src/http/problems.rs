@@ -14,6 +14,7 @@ use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::data::restores::dropped::sql_databases;
 use pacemaker_views::health::condition::condition;
+use pacemaker_views::problems::crons::failed_commands;
 use pacemaker_views::problems::{DatabaseCheck, Observations, problems_of};
 
 use crate::http::Api;
@@ -25,6 +26,8 @@ pub(crate) use self::observer::Observer;
 
 /// The most databases that one request asks about their locks, because each needs a connection.
 const DATABASES_MAX: usize = 50;
+/// The most failed crons whose output one request reads. If more have failed, they probably have the same cause.
+const CRON_OUTPUTS_MAX: usize = 20;
 /// The precision of a time that the state does not record. Each round costs as much as one list of all problems.
 const ONSET_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -59,10 +62,17 @@ fn is_selected(state: &State, id: ApplicationId, filter: &ApplicationFilter) -> 
 }
 
 /// The problems of applications that the caller may see, worst first.
-pub(super) async fn find(api: &Api, caller: &Caller, applications: &[ApplicationId]) -> Vec<ApplicationProblem> {
+pub(super) async fn find(api: &Arc<Api>, caller: &Caller, applications: &[ApplicationId]) -> Vec<ApplicationProblem> {
     let databases = api.read(|state| databases_to_check(state, applications));
-    let (free_disk, databases) = tokio::join!(api.observer.free_disk(api), api.observer.databases(api, databases));
-    let mut observed = Observations { now: api.replica.now(), free_disk, databases };
+    let mut commands = api.read(|state| failed_commands(state, applications));
+    commands.truncate(CRON_OUTPUTS_MAX);
+
+    let (free_disk, databases, cron_outputs) = tokio::join!(
+        api.observer.free_disk(api),
+        api.observer.databases(api, databases),
+        api.observer.cron_outputs(api, commands),
+    );
+    let mut observed = Observations { now: api.replica.now(), free_disk, databases, cron_outputs };
 
     let mut problems = api.read(|state| {
         hide_queries(state, caller, &mut observed);

@@ -60,7 +60,7 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
 }
 
 async fn explain_application(
-    api: &Api,
+    api: &Arc<Api>,
     caller: &Caller,
     id: ApplicationId,
     reports: &NodeReports,

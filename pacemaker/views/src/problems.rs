@@ -4,7 +4,7 @@
 //! when it is over. `instances`, `nodes`, `data`, `locks`, `releases` and `crons` each find those of one subject.
 //! `onsets` remembers when a problem was first noticed, if the state does not say when it began.
 
-mod crons;
+pub mod crons;
 mod data;
 mod instances;
 mod locks;
@@ -18,7 +18,7 @@ use common::api::application_problems::{ApplicationProblem, ProblemKind, Problem
 use common::api::conditions::Condition;
 use common::api::standby::SlowSession;
 use common::application::InstanceTypeSpec;
-use common::id::{ApplicationId, NodeId, ServiceName};
+use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::job::Job;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
@@ -39,6 +39,8 @@ pub struct Observations {
     pub free_disk: BTreeMap<NodeId, u64>,
     /// The responses of the databases that were asked about their locks.
     pub databases: BTreeMap<(ApplicationId, ServiceName), DatabaseCheck>,
+    /// The last output of the commands of failed crons, if their nodes have answered.
+    pub cron_outputs: BTreeMap<InstanceId, String>,
 }
 
 /// The response of a database that was asked about its locks.

@@ -24,6 +24,7 @@ async function readFirstPage(page) {
   await page.locator("section.trouble").first().filter({ hasText: "LOCK orders" }).waitFor();
   await box(page, CRASH).locator(".cause", { hasText: "KeyError: 'SMTP_HOST'" }).waitFor();
   await box(page, CRASH).getByRole("link", { name: "Variables (SMTP_HOST)" }).waitFor();
+  await box(page, CRON).locator(".cause", { hasText: "ValueError: no tax rate" }).waitFor();
   await inspect(page, modules, "-problems");
 
   await follow(box(page, CRON), "View output");

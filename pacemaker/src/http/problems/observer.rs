@@ -1,20 +1,26 @@
-//! Looks up the facts about problems that are not in the state: free disk space, and the locks of databases.
+//! Looks up the facts about problems that are not in the state: free disk space, the locks of databases, and the
+//! output of failed crons.
 //!
 //! Every open page of the console asks for them again and again, so requests share each lookup for a moment.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::id::{ApplicationId, NodeId, ServiceName};
+use axum::body::to_bytes;
+use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::time::Span;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, join_all};
+use host::screen::last_screen;
+use http::HeaderMap;
 use pacemaker_views::problems::DatabaseCheck;
 use pacemaker_views::problems::onsets::Onsets;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::http::Api;
+use crate::http::nodes::read_instance_log;
 use crate::services;
 
 /// The longest wait for the leader or a database. People ask for problems when something hangs.
@@ -22,6 +28,10 @@ const LOOKUP_TIMEOUT: Span = Span::seconds(2);
 /// The lifetime of a shared lookup. It is longer than the timeout, so that lookups of a server that hangs do not
 /// pile up.
 const MAX_AGE: Duration = Duration::from_secs(3);
+/// The lines that are read from the end of a failed cron's output. An error may come before a long stack trace.
+const OUTPUT_LINES: u32 = 50;
+/// The most bytes that these lines may have. Longer lines are data, and would not explain the failure.
+const OUTPUT_READ_MAX_BYTES: usize = 256 << 10;
 
 type Database = (ApplicationId, ServiceName);
 
@@ -31,6 +41,7 @@ pub(crate) struct Observer {
     pub(super) onsets: Mutex<Onsets>,
     disks: RecentLookups<(), BTreeMap<NodeId, u64>>,
     databases: RecentLookups<Database, DatabaseCheck>,
+    cron_outputs: RecentLookups<InstanceId, String>,
 }
 
 impl Observer {
@@ -78,10 +89,39 @@ impl Observer {
         })
     }
 
+    /// The last output of these commands of crons. A command whose node does not answer in time is left out.
+    pub(super) async fn cron_outputs(&self, api: &Arc<Api>, commands: Vec<InstanceId>) -> BTreeMap<InstanceId, String> {
+        let lookups = commands.iter().map(|&instance| {
+            let api = Arc::clone(api);
+            self.cron_outputs.get_or_start(instance, async move {
+                timeout(LOOKUP_TIMEOUT.duration(), read_last_output(&api, instance)).await.ok()?
+            })
+        });
+        let outputs = join_all(lookups).await;
+        commands.into_iter().zip(outputs).filter_map(|(instance, output)| Some((instance, output?))).collect()
+    }
+
     /// Forgets the locks of a database, so that the user who has just ended a session sees the result.
     pub(crate) fn forget_locks(&self, application: ApplicationId, service: ServiceName) {
         self.databases.0.lock().remove(&(application, service));
     }
+}
+
+/// The end of an instance's log; none if its node has no such log, or cannot send it.
+async fn read_last_output(api: &Api, instance: InstanceId) -> Option<String> {
+    let response = read_instance_log(api, instance, &format!("tail={OUTPUT_LINES}"), HeaderMap::new())
+        .await
+        .inspect_err(|failure| tracing::debug!(%instance, ?failure, "could not request the output of a cron"))
+        .ok()?;
+    if !response.status().is_success() {
+        return None;
+    }
+
+    let bytes = to_bytes(response.into_body(), OUTPUT_READ_MAX_BYTES)
+        .await
+        .inspect_err(|error| tracing::debug!(%instance, %error, "could not read the output of a cron"))
+        .ok()?;
+    Some(last_screen(&bytes))
 }
 
 /// A lookup that several requests can wait for. Its result is none if it has failed.
