@@ -686,6 +686,9 @@ pub struct RouterReport {
     /// The number of streamed uploads that have recently kept each instance waiting for their visitors.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub slow_uploads: BTreeMap<InstanceId, u64>,
+    /// The proxies whose `X-Forwarded` headers it trusts; none if the router does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trusted_clients: Option<Vec<Network>>,
 }
 
 /// A router's report about an instance whose requests have recently failed.

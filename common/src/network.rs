@@ -35,6 +35,11 @@ impl Network {
     pub fn covers(&self, other: &Self) -> bool {
         self.length <= other.length && other.prefix & mask(self.length) == self.prefix
     }
+
+    /// True if the range begins with a loopback address, as `127.0.0.0/8` and `::1` do.
+    pub fn is_loopback(&self) -> bool {
+        Ipv6Addr::from(self.prefix).to_canonical().is_loopback()
+    }
 }
 
 impl From<IpAddr> for Network {

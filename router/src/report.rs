@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use common::assignment::{REPORT_INTERVAL, Report, RouterReport};
 use common::id::{InstanceId, NodeId};
+use common::network::Network;
 use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
 use pacemaker_client::Client;
@@ -25,20 +26,15 @@ use crate::upstream::backend::Backend;
 /// pacemaker that responds.
 const POST_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The router's node and ports.
-#[derive(Clone, Copy)]
+/// The router's node, and the settings that it reports.
 pub(crate) struct RouterIdentity {
     pub(crate) node: NodeId,
     pub(crate) ports: RouterPorts,
+    pub(crate) trusted_clients: Vec<Network>,
 }
 
 /// Sends reports until `shutdown`.
-pub(crate) async fn run(
-    tables: Arc<Tables>,
-    client: Client,
-    RouterIdentity { node, ports }: RouterIdentity,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn run(tables: Arc<Tables>, client: Client, identity: RouterIdentity, shutdown: CancellationToken) {
     let incarnation = random::seed();
     let mut sequence = 0;
     let mut is_delivered = true;
@@ -47,9 +43,9 @@ pub(crate) async fn run(
         sequence += 1;
         let report = Report {
             cluster: tables.cluster(),
-            node,
+            node: identity.node,
             heart: None,
-            router: Some(build_report(&tables, ports, incarnation, sequence)),
+            router: Some(build_report(&tables, &identity, incarnation, sequence)),
         };
         let result = tokio::select! {
             result = timeout(POST_TIMEOUT, client.report(&report)) => result,
@@ -88,7 +84,7 @@ pub(crate) async fn run(
     }
 }
 
-fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64) -> RouterReport {
+fn build_report(tables: &Tables, identity: &RouterIdentity, incarnation: u64, sequence: u64) -> RouterReport {
     // Read the applied generation first: by then, every request that chose its backend from an older table has been
     // counted.
     let applied = tables.applied();
@@ -118,7 +114,8 @@ fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence:
         routes: applied,
         in_flight: tables.with_registry(|registry| registry.draining(applied)),
         reached: reachability(&newest.backends),
-        ports: Some(ports),
+        ports: Some(identity.ports),
+        trusted_clients: Some(identity.trusted_clients.clone()),
         closed_ports,
         tcp_ports,
         protocol: ProtocolVersion::CURRENT,

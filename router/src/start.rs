@@ -228,11 +228,12 @@ fn follow_cluster(
     let certificates =
         certificates::CertificateWatcher { tls: Arc::clone(&shared.tls), file: files.certificates, tables: tables() };
     let client = || config.client.clone();
+    let identity = RouterIdentity { node: config.node, ports, trusted_clients: config.trusted_clients.clone() };
     [
         tokio::spawn(table::follow(tables(), client(), files.table, shutdown.clone())),
         tokio::spawn(certificates.run(client(), shutdown.clone())),
         tokio::spawn(crate::keep_awake::run(tables(), shutdown.clone())),
-        tokio::spawn(report::run(tables(), client(), RouterIdentity { node: config.node, ports }, shutdown.clone())),
+        tokio::spawn(report::run(tables(), client(), identity, shutdown.clone())),
     ]
 }
 

@@ -1,9 +1,10 @@
 //! Routes as routers and users see them, and who may pass the login in front of an application.
 //!
-//! `table` is what routers get, and `waits` describes the routers that are behind. `addresses` builds URLs, and `rules`
-//! shows the rules for visitors.
+//! `table` is what routers get, and `waits` describes the routers that are behind. `addresses` builds URLs, `rules`
+//! shows the rules for visitors, and `proxies` compares the proxies that routers trust.
 
 pub mod addresses;
+pub mod proxies;
 pub mod rules;
 pub mod table;
 pub(crate) mod waits;

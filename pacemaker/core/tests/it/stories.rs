@@ -39,6 +39,7 @@ mod placement;
 mod policies;
 mod problems;
 pub(crate) mod protection;
+mod proxies;
 mod reach;
 mod read_only;
 mod recovery;

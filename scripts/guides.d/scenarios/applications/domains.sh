@@ -22,6 +22,7 @@ show 'pm domain cert dns' --with '--endpoint http://127.0.0.1:8800' --input righ
 # A router with the page's setting believes a proxy at one of Cloudflare's addresses.
 block yaml >"$work/paasmaker.yml"
 add_server two --config "$work/paasmaker.yml"
+eventually prints 'a proxy that is not trusted on node 1 ' pm cluster status
 ip address add 104.16.0.1/32 dev bridge
 eventually curl --disable --fail --insecure --interface 104.16.0.1 --connect-to ::two: \
     --header 'X-Forwarded-For: 198.51.100.7' https://shop.example.com/

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::api::certificates::ROUTERS_NOT_READY;
-use common::api::cluster_backups;
+use common::api::{ClusterStatus, cluster_backups};
 use common::network::{self, is_private};
 use common::node::{Node, NodeState, Role};
 use common::public_url::RouterPorts;
@@ -98,6 +98,9 @@ pub(super) async fn print(
 
     let mut advice = advice(first, &nodes, &hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
+    if nodes.len() > 1 {
+        advice.extend(cluster_advice(connection).await);
+    }
     // The backups are only needed for advice, so the report is printed even if they cannot be listed.
     let is_on_one_machine = connection
         .get(&cluster_backups::LIST, (), ACTION)
@@ -131,6 +134,19 @@ pub(super) async fn print(
             link.unwrap_or_default(),
         )
     })
+}
+
+/// The advice of `pm cluster status`, such as on the settings and the software that a new node lacks. The report is
+/// printed even if the status cannot be read.
+async fn cluster_advice(connection: &Connection) -> Vec<String> {
+    let response = connection.client.cluster_status().await;
+    let Some(ClusterStatus { advice, problems, .. }) = connection.optional(response, "read the cluster's advice")
+    else {
+        return Vec::new();
+    };
+
+    // This leaves out the warnings about backups, because a new node gets its copies within minutes.
+    advice.into_iter().filter(|text| !problems.contains(text)).collect()
 }
 
 /// The steps that visitors still need: to reach the cluster at all, and after the loss of a server.
