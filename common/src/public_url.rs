@@ -22,7 +22,7 @@ impl RouterPorts {
         Self { http, https: None }
     }
 
-    /// The URL of a hostname. `has_certificate` is true if browsers trust its certificate.
+    /// The URL of a hostname. `has_certificate` is true if visitors should use HTTPS.
     pub fn url(self, hostname: &str, has_certificate: bool) -> String {
         let https = if has_certificate { self.https } else { None };
         match https {

@@ -31,7 +31,7 @@ pub(crate) async fn get_status(router: &str, url: &str) -> CommandResult<u16> {
 }
 
 async fn exchange(router: &str, url: &str) -> std::io::Result<String> {
-    let host = url.trim_start_matches("http://").trim_end_matches('/');
+    let host = host_of(url);
     let mut stream = TcpStream::connect(router.trim_start_matches("http://")).await?;
     let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
@@ -45,6 +45,11 @@ async fn exchange(router: &str, url: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
+/// The value of `Host` for a URL. The router answers a plain request for an HTTPS URL with its redirect.
+fn host_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
+}
+
 fn first_line(head: &str) -> &str {
     head.lines().next().unwrap_or_default()
 }
@@ -56,6 +61,12 @@ fn status(head: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn host_has_no_scheme_even_if_the_application_redirects_to_https() {
+        assert_eq!(host_of("http://shop.localhost:4253/"), "shop.localhost:4253");
+        assert_eq!(host_of("https://shop.localhost:4254/"), "shop.localhost:4254");
+    }
 
     #[test]
     fn a_status_is_read_from_the_first_line() {

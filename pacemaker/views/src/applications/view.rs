@@ -159,7 +159,10 @@ fn type_view(state: &State, version: &Version, spec: &InstanceTypeSpec) -> Insta
 }
 
 fn urls(state: &State, application: &Application, version: &Version, addresses: &Addresses<'_>) -> Vec<String> {
-    reachable_hostnames(state, application, version).into_iter().map(|name| addresses.url(&name)).collect()
+    reachable_hostnames(state, application, version)
+        .into_iter()
+        .map(|(name, instance_type)| addresses.url_after_redirect(&name, &instance_type.https))
+        .collect()
 }
 
 fn instance_view(state: &State, instance: &Instance) -> InstanceView {

@@ -1,8 +1,9 @@
-//! The URLs of hostnames: https if a certificate that browsers trust covers them.
+//! The URLs of hostnames: https if a certificate that browsers trust covers them, or if routers redirect to it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use common::application::HttpsSpec;
 use common::assignment::Subject;
 use common::id::NodeId;
 use common::node::Role;
@@ -33,7 +34,16 @@ impl Addresses<'_> {
         self.ports.url(hostname, is_trusted)
     }
 
-    /// Completes the URLs in what a process is told about itself.
+    /// The URL at which the visitors of an instance type arrive. Routers redirect to HTTPS with any certificate.
+    pub(crate) fn url_after_redirect(&self, hostname: &str, https: &HttpsSpec) -> String {
+        if https.redirect {
+            return self.ports.url(hostname, self.certificates.of(hostname).is_some());
+        }
+        self.url(hostname)
+    }
+
+    /// Completes the URLs in the environment of a process. They ignore the redirect, because processes do not trust the
+    /// cluster's own authority.
     pub fn complete_urls(&self, subject: &mut Subject) {
         for url in subject.urls.values_mut() {
             let hostname = url.trim_start_matches("http://").trim_end_matches('/');

@@ -6,6 +6,7 @@ pub(crate) mod paths;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, Generation, InstanceId};
 use common::instance::InstanceState;
 use common::routing_table::{Route, RoutingTable, Sleep};
@@ -66,13 +67,17 @@ pub(crate) fn is_asleep(state: &State, instance: &Instance) -> bool {
         && sleep_of(state, instance.id).is_some()
 }
 
-/// The hostnames at which a browser reaches a version, without wildcards and former names.
-pub(crate) fn reachable_hostnames(state: &State, application: &Application, version: &Version) -> Vec<String> {
+/// The hostnames at which a browser reaches a version, each with its type. Wildcards and former names are left out.
+pub(crate) fn reachable_hostnames<'a>(
+    state: &State,
+    application: &Application,
+    version: &'a Version,
+) -> Vec<(String, &'a InstanceTypeSpec)> {
     let mut seen = BTreeSet::new();
     routed_types(version)
         .filter(|instance_type| instance_type.rules.forwarding.protocol != BackendProtocol::Tcp)
         .flat_map(|instance_type| {
-            if application.current == Some(version.number) {
+            let names = if application.current == Some(version.number) {
                 let mut names = current_hostnames(state, application, version, instance_type);
                 for old_name in type_hostnames(state, application, &instance_type.name).skip(1) {
                     names.retain(|name| *name != old_name);
@@ -80,8 +85,9 @@ pub(crate) fn reachable_hostnames(state: &State, application: &Application, vers
                 names
             } else {
                 version_hostname(state, application, version, instance_type).into_iter().collect()
-            }
+            };
+            names.into_iter().map(move |name| (name, instance_type))
         })
-        .filter(|name| !name.starts_with("*.") && seen.insert(name.clone()))
+        .filter(|(name, _)| !name.starts_with("*.") && seen.insert(name.clone()))
         .collect()
 }

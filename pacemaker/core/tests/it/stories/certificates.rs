@@ -1,12 +1,14 @@
 //! Certificates: when an authority is asked, for which hostnames, and what people see of that.
 
 use common::id::{HostPattern, InstanceTypeName};
+use common::public_url::RouterPorts;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
     AddDomain, Command, KeepCertificate, RecordCertificateFailure, RemoveDomain, SetAuthority,
 };
 use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::applications::view::application_view;
 use pacemaker_views::certificates::due::{due_certificate, due_certificates};
 use pacemaker_views::certificates::view::certificates_view;
 use pacemaker_views::notifications::alerts;
@@ -267,4 +269,23 @@ fn rate_limit_is_announced_once_it_lasts_an_hour() {
     });
 
     assert_eq!(announced, [false, false, true]);
+}
+
+#[test]
+fn url_has_https_once_the_redirect_begins_even_if_the_cluster_signs() {
+    let mut world = World::new(84, 1);
+    let now = world.now;
+    let mut spec = hello(1);
+    spec.instance_types[0].https.redirect = true;
+    let application = world.deploy_ok(&spec).application;
+    let routers = RouterPorts { http: 80, https: Some(443) };
+    let urls = |world: &World| application_view(&world.state, application, routers).unwrap().urls;
+    set(&mut world, Some(own_authority(now)), now);
+    assert_eq!(urls(&world), [format!("http://{MAIN}/")]);
+
+    sign(&mut world, MAIN, now, DAY);
+    assert_eq!(urls(&world), [format!("https://{MAIN}/")]);
+
+    world.deploy_ok(&hello(1));
+    assert_eq!(urls(&world), [format!("http://{MAIN}/")]);
 }
