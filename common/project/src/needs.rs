@@ -96,6 +96,8 @@ pub struct ExistingType {
     pub port: Option<u16>,
     /// True for a service of a compose file that gets all variables of the application.
     pub shares_variables: bool,
+    /// True if its number of instances is above zero.
+    pub has_instances: bool,
 }
 
 /// The needs of a project that its manifest cannot express.

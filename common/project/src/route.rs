@@ -106,7 +106,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     cron::finalize(source, &mut draft);
     background::conclude(source, &mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
-    Ok(draft.finish())
+    Ok(draft.finish(source.compose.existing))
 }
 
 /// The draft from the files that fit best, once the Dockerfile is chosen.
@@ -177,7 +177,7 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
     );
     process.keys.extend(port.map(|port| ("port", port.into())));
     draft.processes.push(process);
-    draft.finish()
+    draft.finish(None)
 }
 
 /// Concludes how to run a project on the system of the nodes.

@@ -519,8 +519,29 @@ impl Draft {
         }
     }
 
+    /// Adds the command that starts the workers without instances, unless a user has scaled them already.
+    fn advise_on_scaling(&mut self, existing: Option<&ExistingApplication>) {
+        let is_scaled = |name: &str| {
+            existing.and_then(|existing| existing.types.get(name)).is_some_and(|current| current.has_instances)
+        };
+        let scale_arguments: Vec<String> = self
+            .processes
+            .iter()
+            .filter(|process| process.is_worker && process.quantity == Some(0))
+            .filter(|process| self.release_type.as_ref() != Some(&process.name) && !is_scaled(&process.name))
+            .map(|process| format!("{}=1", process.name))
+            .collect();
+
+        if !scale_arguments.is_empty() {
+            self.notice(format!(
+                "the other processes do not run until you set their number: `pm scale APP {}`",
+                scale_arguments.join(" ")
+            ));
+        }
+    }
+
     /// Writes the manifest.
-    pub(crate) fn finish(mut self) -> DetectedProject {
+    pub(crate) fn finish(mut self, existing: Option<&ExistingApplication>) -> DetectedProject {
         database::finalize(&mut self);
         self.remove_provided();
         self.add_declared_keys();
@@ -542,20 +563,7 @@ impl Draft {
             self.notice(format!("`{name}` is not a valid name for a variable, and is left out"));
         }
 
-        let scale_arguments: Vec<String> = self
-            .processes
-            .iter()
-            .filter(|process| {
-                process.is_worker && process.quantity == Some(0) && self.release_type.as_ref() != Some(&process.name)
-            })
-            .map(|process| format!("{}=1", process.name))
-            .collect();
-        if !scale_arguments.is_empty() {
-            self.notice(format!(
-                "the other processes do not run until you set their number: `pm scale APP {}`",
-                scale_arguments.join(" ")
-            ));
-        }
+        self.advise_on_scaling(existing);
 
         DetectedProject {
             plan: self.plan(),

@@ -109,6 +109,7 @@ fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing:
             is_public: spec.is_public,
             port: spec.port,
             shares_variables: spec.interpolates && !spec.has_environment,
+            has_instances: spec.quantity > 0,
         };
         existing.types.insert(spec.name.to_string(), existing_type);
         let is_kept = |path: &&String| view.keep.iter().any(|kept| kept.path() == Path::new(path));

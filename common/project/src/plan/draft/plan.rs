@@ -53,7 +53,8 @@ impl Draft {
         }
 
         for database in &self.databases {
-            let title = service::database(database.plugin).map_or("", |kind| kind.title);
+            let plugin = service::server(database.plugin).map_or(database.plugin, |server| server.shared);
+            let title = service::database(plugin).map_or("database", |kind| kind.title);
             let version = String::from_iter(database.version.map(|major| format!(" {major}")));
             let text = format!("`{}` is a {title}{version}", database.name);
             conclude(PlanTopic::Database, &database.reason, text);

@@ -4,10 +4,10 @@ use common::api::runtimes::RuntimeView;
 use common::application::{InstanceTypeSpec, Overlap, VersionSpec};
 use common::manifest::{self, service::REDIS};
 use common::suggestions::SKIP_IN_PREVIEWS;
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ComposeOptions, ExistingApplication, ExistingType, Generation};
 
 use super::{FLASK, Files, assert_has, check, django, plan_for};
-use crate::projects::detect_with;
+use crate::projects::{detect_compose, detect_with};
 
 const CELERY_SETTINGS: &str = "CELERY_BROKER_URL = os.environ.get('CELERY_BROKER_URL', 'redis://localhost:6379/0')
 CELERY_BEAT_SCHEDULE = {'invoices': {'task': 'shop.tasks.send_invoices', 'schedule': 3600}}
@@ -395,4 +395,19 @@ fn queue_whose_settings_are_not_read_gets_a_worker_without_instances() {
     assert_eq!(planned_quantities(&declared), "web=1 background=0");
     check(&django_q, &["python manage.py qcluster", "`pm scale My-shop worker=1`"]);
     check(&rails("gem 'delayed_job_active_record'\n", "", &[]), &["bundle exec rake jobs:work"]);
+}
+
+#[test]
+fn worker_that_a_user_has_scaled_gets_no_advice_to_scale_it() {
+    let procfile = "web: python app.py\nmail: python mail.py\nreports: python reports.py\n";
+    let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("Procfile", procfile)];
+    let worker =
+        |has_instances| ExistingType { is_public: Some(false), port: None, shares_variables: false, has_instances };
+    let types = [("mail".to_owned(), worker(true)), ("reports".to_owned(), worker(false))];
+    let existing = ExistingApplication { types: types.into(), ..ExistingApplication::default() };
+    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
+
+    let notices = detect_compose(&files, &[], options).unwrap().notices();
+
+    assert_has(&notices.join("\n"), &["`pm scale My-shop reports=1`", "!mail=1"]);
 }
