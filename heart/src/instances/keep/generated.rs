@@ -94,6 +94,12 @@ pub(super) fn is_generated(file: &Path) -> bool {
         return true;
     }
 
+    // A user's changes to a translation are in the `.po` file next to it.
+    let is_compiled_translation = is_one_of(file.extension(), &["mo"]) && is_below(&["lc_messages"]);
+    if is_compiled_translation {
+        return true;
+    }
+
     let is_code = is_one_of(file.extension(), &GENERATED_FILES);
     if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENT_EXTENSIONS) {
         let is_data = is_database(file) || is_below(&["data", "files", "upload", "uploads"]);
@@ -117,6 +123,15 @@ mod tests {
         }
         for path in ["geocache", ".data"] {
             assert!(!is_disposable(&directory, Path::new(path)), "{path}");
+        }
+    }
+
+    #[test]
+    fn translations_that_are_compiled_at_each_start_are_not_data() {
+        assert!(is_generated(Path::new("app/translations/es/LC_MESSAGES/messages.mo")));
+
+        for file in ["app/translations/es/LC_MESSAGES/messages.po", "uploads/engine.mo"] {
+            assert!(!is_generated(Path::new(file)), "{file}");
         }
     }
 
