@@ -204,7 +204,7 @@ fn human(run: &CronRunView, response: &str) -> String {
 /// `application` is the application as an argument of `pm`.
 fn failure(run: &CronRunView, response: String, action: &str, application: &str) -> CommandError {
     let mut error = CommandError::new(code::CRON_FAILED, action, failure_reason(run)).next(format!(
-        "`pm cron log {}` shows the whole response, and `pm logs {application}` the application's output",
+        "`pm cron log {}` shows the whole log of this run, and `pm logs {application}` the application's output",
         run.id
     ));
     error.output = response;
