@@ -24,7 +24,9 @@ impl ProtocolVersion {
     /// The first version, which programs do not send.
     pub const FIRST: Self = Self(1);
     /// The version of this program.
-    pub const CURRENT: Self = Self(7);
+    pub const CURRENT: Self = Self(8);
+    /// The version of the last release, which is the oldest that this program works with.
+    pub const PREVIOUS: Self = Self(7);
 
     /// True if programs with this version have a feature.
     pub fn supports(self, feature: Feature) -> bool {

@@ -222,6 +222,8 @@ features! {
         AirGaps: "applications whose networks have no way out",
         Rehearsals: "rehearsals on a copy of production",
     ],
+    8 => [
+    ],
 }
 
 impl Feature {
@@ -239,7 +241,7 @@ mod tests {
     fn released_protocol_versions_get_no_new_features() {
         let count = |version| Feature::VERSIONS.iter().filter(|since| **since == version).count();
 
-        assert_eq!([2, 3, 4, 5, 6].map(count), [30, 47, 35, 17, 13]);
+        assert_eq!([2, 3, 4, 5, 6, 7].map(count), [30, 47, 35, 17, 13, 28]);
         assert!(Feature::VERSIONS.iter().all(|since| *since <= ProtocolVersion::CURRENT.0));
     }
 
