@@ -28,8 +28,11 @@ impl Released {
     pub const FIFTH: Self = Self { protocol: 5 };
     /// A version with restores that need only the backup, and with backups of the cluster after each change.
     pub const SIXTH: Self = Self { protocol: 6 };
+    /// A version with encrypted buckets, read-only accounts and packages in parts.
+    pub const SEVENTH: Self = Self { protocol: 7 };
     /// All released versions, the oldest first.
-    pub const ALL: [Self; 6] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH];
+    pub const ALL: [Self; 7] =
+        [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH, Self::SEVENTH];
 
     fn file(self, name: &str) -> String {
         format!("{}/../released/format-{}/{name}", env!("CARGO_MANIFEST_DIR"), self.protocol)
