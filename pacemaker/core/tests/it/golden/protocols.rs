@@ -13,7 +13,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{ApplyContext, Command};
 
 /// The newest protocol that has been released.
-const LAST_CLOSED: u32 = 6;
+const LAST_CLOSED: u32 = 7;
 
 /// A log that begins with an empty state.
 struct Story {
@@ -112,23 +112,7 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 15] = [
-        "AbortCronRun",
-        "AddReadOnlyAccount",
-        "AssignCronCommand",
-        "AttachReadOnly",
-        "CommitParts",
-        "ConfigureServer",
-        "ContinueRehearsal",
-        "InterruptRehearsal",
-        "RecordIncompleteRestore",
-        "RecordServerSettings",
-        "Rehearse",
-        "RevokeReadOnlyPassword",
-        "ScheduleProofs",
-        "StepFence",
-        "TakeOverTogether",
-    ];
+    const NEW_COMMANDS: [&str; 0] = [];
 
     #[test]
     fn every_command_is_in_the_log_of_its_first_protocol_and_of_all_later_ones() {
@@ -179,5 +163,10 @@ mod gate {
     #[test]
     fn log_of_protocol_6_replays_to_the_released_states() {
         replay(6);
+    }
+
+    #[test]
+    fn log_of_protocol_7_replays_to_the_released_states() {
+        replay(7);
     }
 }
