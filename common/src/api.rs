@@ -106,8 +106,8 @@ pub const STALE: &str = "pm-stale";
 pub const VISITOR: &str = "pm-visitor";
 /// Header of the response to a report: `true` while the node is being drained.
 pub const DRAINING: &str = "pm-draining";
-/// Header of requests, and of the handshake between pacemakers: the sender's
-/// [`ProtocolVersion`](crate::protocol::ProtocolVersion). The first release does not send it.
+/// Header of requests and responses: the sender's [`ProtocolVersion`](crate::protocol::ProtocolVersion). Scripts do not
+/// send it.
 pub const PROTOCOL_HEADER: &str = "pm-release";
 /// The longest time that a watch or a long poll blocks, in seconds.
 pub const WATCH_SECONDS: u64 = 30;

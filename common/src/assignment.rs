@@ -439,7 +439,7 @@ pub struct HeartReport {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub air_gaps: BTreeMap<ApplicationId, AirGapReport>,
     /// The heart's protocol version.
-    #[serde(rename = "release", default, skip_serializing_if = "ProtocolVersion::is_first")]
+    #[serde(rename = "release", default)]
     pub protocol: ProtocolVersion,
 }
 
@@ -678,7 +678,7 @@ pub struct RouterReport {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp_ports: Vec<u16>,
     /// The router's protocol version.
-    #[serde(rename = "release", default, skip_serializing_if = "ProtocolVersion::is_first")]
+    #[serde(rename = "release", default)]
     pub protocol: ProtocolVersion,
     /// The instances whose requests have recently failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -3,6 +3,9 @@
 //! The protocol version increases whenever the log, or a rule of `apply`, may contain something that older programs do
 //! not support. The replicated state records the version *in force*: the newest one that every pacemaker supports.
 //! Features of later versions are refused until then. Code never compares with a number: it asks for a [`Feature`].
+//!
+//! A program works only with its own version and with [the previous one](ProtocolVersion::PREVIOUS). Older data still
+//! opens, but the cluster changes nothing until it has adopted one of these two versions.
 
 mod features;
 
@@ -11,6 +14,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::features::Feature;
+
+/// The upgrade step for a cluster that is too old for a rolling upgrade. It completes a message that has named the
+/// old program.
+pub const RESTART_TOGETHER: &str = "stop the agents on all machines (`systemctl stop paasmaker`), install the new pm on \
+     each machine, and then start them again, the pacemakers last";
 
 /// The protocol version, which determines the commands, fields and rules that a program supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -21,7 +29,7 @@ pub use self::features::Feature;
 pub struct ProtocolVersion(pub u32);
 
 impl ProtocolVersion {
-    /// The first version, which programs do not send.
+    /// The version under which every log begins.
     pub const FIRST: Self = Self(1);
     /// The version of this program.
     pub const CURRENT: Self = Self(8);
@@ -33,9 +41,9 @@ impl ProtocolVersion {
         self >= feature.since()
     }
 
-    /// True for the first version. It is omitted in messages, so that older programs can read them.
-    pub fn is_first(&self) -> bool {
-        *self == Self::FIRST
+    /// True if this program refuses to work with programs of this version.
+    pub fn is_too_old(self) -> bool {
+        self < Self::PREVIOUS
     }
 
     /// Parses [`PROTOCOL_HEADER`](crate::api::PROTOCOL_HEADER), which the first release does not send.

@@ -192,7 +192,7 @@ pub(crate) struct LeaderLoop {
     inbox: mpsc::Receiver<Message>,
     latest: LatestReports,
     planner: Planner,
-    /// Set while this pacemaker leads and has caught up.
+    /// Set while this pacemaker leads, has caught up, and may plan.
     leadership: Option<Status>,
     /// Passes in a row that proposed actions: see [`STREAK_MAX`].
     busy_passes: u32,
@@ -372,7 +372,8 @@ impl LeaderLoop {
         self.leadership = None;
         self.prober.stop();
         self.reach_checker.stop();
-        if !status.is_leader {
+        // The term of the planner begins only after the adoption, so that every node then has a full TTL to report.
+        if !status.is_leader || self.replica.awaits_adoption() {
             return;
         }
 

@@ -22,8 +22,9 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use common::api::{PROBLEM_CONTENT_TYPE, Problem};
+use common::api::{PROBLEM_CONTENT_TYPE, PROTOCOL_HEADER, Problem};
 use common::metrics::Names;
+use common::protocol::ProtocolVersion;
 use node::Gate;
 use node::tls::{PeerIdentity, Tls};
 use pacemaker_client::Client;
@@ -301,6 +302,8 @@ fn problem(status: StatusCode, code: &str, title: &str, detail: String) -> Respo
     let body = Problem::new(status.as_u16(), code, title, detail);
     let mut response = (status, Json(body)).into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(PROBLEM_CONTENT_TYPE));
+    // Otherwise, a client would take a node without a pacemaker for a pacemaker that is too old.
+    response.headers_mut().insert(PROTOCOL_HEADER, ProtocolVersion::CURRENT.0.into());
     response
 }
 

@@ -91,7 +91,7 @@ impl RunningNode {
 
         let listener = bind(plan.listen)?;
         let pacemakers = pacemaker_addresses(&directory, &plan)?;
-        let client = Client::with_tls(&pacemakers, &tls).map_err(|error| {
+        let client = Client::with_tls(&pacemakers, &tls).map(Client::refusing_old_pacemakers).map_err(|error| {
             let reason = Reason::Api { url: pacemakers.join(", "), source: Box::new(error) };
             Error::new("reach the pacemakers", reason)
         })?;

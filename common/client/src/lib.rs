@@ -64,6 +64,13 @@ impl Client {
         self
     }
 
+    /// Refuses pacemakers from before the previous release, with an error that names the upgrade step.
+    #[must_use]
+    pub fn refusing_old_pacemakers(mut self) -> Self {
+        self.transport.protocol_check = Some(transport::ProtocolCheck::default());
+        self
+    }
+
     /// Creates a client for these endpoints (`http://host:port`) with this bearer token.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //! tried. The exception is a stream of input, which can be sent only once.
 
 mod http;
+mod protocol;
 mod route;
 mod uploads;
 
@@ -26,6 +27,7 @@ use crate::error::Error;
 use crate::transport::http::Http;
 
 pub(crate) use crate::transport::http::{anonymous_pool, build, node_settings, plain_pool};
+pub(crate) use crate::transport::protocol::ProtocolCheck;
 use crate::transport::route::{Candidate, Route};
 pub(crate) use crate::transport::uploads::{Trust, upload, upload_address};
 
@@ -58,6 +60,8 @@ pub(crate) struct Transport {
     authorization: Option<HeaderValue>,
     /// Tells the user about the return points that requests create.
     pub(crate) report_point: Option<fn(&str)>,
+    /// Set if pacemakers that are too old are refused.
+    pub(crate) protocol_check: Option<ProtocolCheck>,
 }
 
 /// Completes a request. It is a trait object, so that the retries are compiled once, and not for each endpoint.
@@ -92,7 +96,7 @@ impl Transport {
             None => Http::plain(endpoints)?,
         };
         let trust = authority.map_or(Trust::System, |authority| Trust::Authority(authority.into()));
-        Ok(Self { http, trust, route, authorization: Some(authorization), report_point: None })
+        Ok(Self { http, trust, route, authorization: Some(authorization), report_point: None, protocol_check: None })
     }
 
     /// Authenticates with a node's certificate.
@@ -103,6 +107,7 @@ impl Transport {
             trust: Trust::Node(tls.clone()),
             authorization: None,
             report_point: None,
+            protocol_check: None,
         })
     }
 
@@ -114,6 +119,7 @@ impl Transport {
             trust: Trust::Authority(authority.into()),
             authorization: None,
             report_point: None,
+            protocol_check: Some(ProtocolCheck::default()),
         })
     }
 
@@ -166,6 +172,8 @@ impl Transport {
             let result = self.try_each_endpoint(action, request_line, policy, build).await;
             let is_settling = match &result {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
+                // A pacemaker that is too old stays so.
+                Err(Error::Refused { .. }) => false,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
                 Err(error) => self.route.has_several() || error.is_interruption(),
             };
@@ -223,6 +231,8 @@ impl Transport {
                     self.report_return_points(&response);
                     return Ok(response);
                 }
+                // That a pacemaker is too old says more than that another one does not answer.
+                Err(_) if matches!(last_error, Some(Error::Refused { .. })) => {}
                 Err(error) => last_error = Some(error),
             }
         }
@@ -252,8 +262,11 @@ impl Transport {
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let endpoint = &candidate.endpoint;
-        let request = self.begin_request(http, method.clone(), format!("{endpoint}{path}"));
-        build(request).send().await.map_err(|source| Error::Unreachable { endpoint: endpoint.clone(), action, source })
+        let request = build(self.begin_request(http, method.clone(), format!("{endpoint}{path}")));
+        match &self.protocol_check {
+            Some(check) => check.send(action, endpoint, request).await,
+            None => request.send().await.map_err(unreachable(action, endpoint)),
+        }
     }
 
     /// A request with the headers that all requests have.
@@ -402,6 +415,11 @@ impl Transport {
             self.send(action, Method::POST, path, policy, |request| request.json(body).timeout(timeout)).await?;
         accept(action, response).await
     }
+}
+
+/// Converts the error of a request that got no answer.
+fn unreachable(action: &'static str, endpoint: &str) -> impl Fn(reqwest::Error) -> Error {
+    move |source| Error::Unreachable { endpoint: endpoint.to_owned(), action, source }
 }
 
 /// The header of answers that routers generate themselves.

@@ -90,6 +90,8 @@ codes! {
     PathNotFound = "path_not_found",
     /// Some pacemakers are too old for the request.
     ProtocolNotActive = "release_not_in_force",
+    /// One of the two programs is too old to work with the other.
+    ProtocolTooOld = "release_too_old",
     /// The backups for a point to return to are still being made.
     ReturnPointPending = "return_point_pending",
     /// The join token is not valid, or does not grant the roles.

@@ -46,7 +46,8 @@ impl PortRange {
             .ok_or_else(|| io::Error::other("all port ranges are in use"))
     }
 
-    fn starting_at(first: u16) -> Option<Self> {
+    /// Reserves the range that begins at a port, for data that was recorded with these ports. None while it is in use.
+    pub fn starting_at(first: u16) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("paasmaker-test-ports-{first}")).ok()?;
         let range = Self { ports: first..=first + PORTS_PER_RANGE - 1, _lock: UnixDatagram::bind_addr(&name).ok()? };
         range.ports().all(host::port::is_free).then_some(range)

@@ -18,12 +18,18 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::{ClusterStatus, MemberPart};
+use common::assignment::{HeartReport, Report};
+use common::protocol::ProtocolVersion;
 use integration::{Connection, Load, Released, eventually};
+use node::tls::{NodeIdentity, Tls};
+use pacemaker_client::Client;
 use testing::{need, require, rounds};
 
 use self::servers::Servers;
 use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
 
+/// The only release whose program works with this one.
+pub(crate) const PREVIOUS_RELEASE: Released = Released { protocol: ProtocolVersion::PREVIOUS.0 };
 const HELLO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/hello");
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
 /// A site that shows the file `note` of its directory, as it was at the start.
@@ -115,16 +121,6 @@ async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     ensure_contains(&servers.run("pm up --minimal two three").await?, &[&advice, "will work when HTTP does"])
 }
 
-async fn close_ports_and_encrypt(servers: &Servers, advice: &str) -> Result<()> {
-    ensure_contains(advice, &["`pm cluster firewall close`", "`pm cluster encrypt`"])?;
-    let connect = format!("timeout 2 bash -c ': </dev/tcp/{}/20000'", servers.network.address(2));
-    let line = format!("pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done");
-    servers.run(&line).await?;
-
-    let output = run_under(servers, "pm cluster encrypt", |router, host| Load::start(router, host, 2)).await?;
-    ensure_contains(&output, &["is encrypted"])
-}
-
 /// Runs a command while each of three machines gets requests, none of which may fail.
 async fn run_under(servers: &Servers, command: &str, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
     let host = "web.hello.default.example.test";
@@ -137,25 +133,10 @@ async fn run_under(servers: &Servers, command: &str, load: fn(SocketAddr, &str) 
     Ok(output)
 }
 
-#[tokio::test]
-async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
-    upgrade_from(Released::FIFTH).await
-}
-
-#[tokio::test]
-async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()> {
-    upgrade_from(Released::FOURTH).await
-}
-
-#[tokio::test]
-async fn the_third_release_is_upgraded_without_losing_a_request() -> Result<()> {
-    upgrade_from(Released::THIRD).await
-}
-
-async fn upgrade_from(release: Released) -> Result<()> {
+async fn upgrade_from_the_previous_release() -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let servers = Servers::boot(4).await?;
-    let released = release.program(servers.directory())?;
+    let released = PREVIOUS_RELEASE.program(servers.directory())?;
 
     let api = servers.port(1, 4250);
     let manual_setup = format!(
@@ -184,8 +165,7 @@ async fn upgrade_from(release: Released) -> Result<()> {
     servers.run(&format!("{0} deploy {HELLO}; {0} scale hello web=3", released.display())).await?;
     let before = status(&servers).await?;
 
-    // The released router closes kept connections without notice.
-    let output = run_under(&servers, "pm cluster upgrade", Load::start_without_keep_alive).await?;
+    let output = run_under(&servers, "pm cluster upgrade", |router, host| Load::start(router, host, 2)).await?;
 
     let last_upgrade = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
@@ -193,10 +173,6 @@ async fn upgrade_from(release: Released) -> Result<()> {
     ensure_contains(last_upgrade.unwrap_or_default(), &[&expected, " to 0.1.0+"])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
 
-    // Later versions of `pm` close the ports and encrypt the traffic when they create a cluster.
-    if release.protocol < Released::FOURTH.protocol {
-        close_ports_and_encrypt(&servers, &output).await?;
-    }
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
 
     for _ in 0..rounds(0, 0, 4) {
@@ -207,6 +183,45 @@ async fn upgrade_from(release: Released) -> Result<()> {
     ensure_contains(&servers.run("pm up --minimal --add four").await?, &["4 machines"])?;
     ensure!(status(&servers).await?.members.len() == 3);
     servers.serves(4, ("web.hello.default.example.test", "/"), "Hello").await
+}
+
+#[tokio::test]
+async fn upgrade_is_refused_while_a_node_is_too_old_or_down() -> Result<()> {
+    require(&[need::RELEASED_PROGRAMS]);
+    let servers = Servers::boot(2).await?;
+    let released = PREVIOUS_RELEASE.program(servers.directory())?;
+    servers.run(&format!("{} up --minimal one two; ssh two systemctl stop paasmaker", released.display())).await?;
+    let show_state = "for server in one two; do
+            ssh $server 'systemctl show -p MainPID paasmaker; ls -iR /usr/local/bin /usr/local/lib'
+        done";
+    let before = servers.run(show_state).await?;
+
+    servers.run("until pm node list | grep -E 'down|stopped'; do sleep 0.2; done").await?;
+    let while_down = servers.try_run("pm cluster upgrade").await?.failure()?.stderr;
+    report_as_node_two(&servers, ProtocolVersion(6)).await?;
+    let while_old = servers.try_run("pm cluster upgrade").await?.failure()?.stderr;
+
+    ensure_contains(&while_down, &["node 2 is down", "nothing was changed"])?;
+    ensure_contains(&while_old, &["node 2 (", "has protocol version 6", "nothing was changed", "install the new pm"])?;
+    ensure!(servers.run(show_state).await? == before);
+    ensure!(status(&servers).await?.protocol == ProtocolVersion::PREVIOUS);
+    Ok(())
+}
+
+/// Sends one report in the name of the second server's heart, as a program with this protocol version does.
+async fn report_as_node_two(servers: &Servers, protocol: ProtocolVersion) -> Result<()> {
+    let read = async |name: &str| servers.run(&format!("ssh two cat /var/lib/paasmaker/tls/{name}")).await;
+    let identity = NodeIdentity::new(read("node.pem").await?, read("node.key").await?, read("ca.pem").await?)?;
+    let report = Report {
+        cluster: identity.cluster.clone(),
+        node: identity.node,
+        heart: Some(HeartReport { protocol, ..HeartReport::default() }),
+        router: None,
+    };
+
+    let client = Client::with_tls(&[format!("https://{}", servers.port(1, 4250))], &Tls::new(identity)?)?;
+    client.report(&report).await?;
+    Ok(())
 }
 
 #[tokio::test]
@@ -318,8 +333,8 @@ mod gate {
     }
 
     #[tokio::test]
-    async fn the_sixth_release_is_upgraded_without_losing_a_request() -> Result<()> {
-        upgrade_from(Released::SIXTH).await
+    async fn the_previous_release_is_upgraded_without_losing_a_request() -> Result<()> {
+        upgrade_from_the_previous_release().await
     }
 }
 
@@ -378,11 +393,6 @@ mod soak {
         }
         ensure_contains(&output, &["Visitors survive the loss of a server only if"])?;
         first_server_is_forgotten(&servers).await
-    }
-
-    #[tokio::test]
-    async fn the_second_release_is_upgraded_without_losing_a_request() -> Result<()> {
-        upgrade_from(Released::SECOND).await
     }
 
     #[tokio::test]

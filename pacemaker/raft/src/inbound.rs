@@ -97,14 +97,13 @@ impl Proposer {
 
     /// Proposes a command that a peer forwarded to this pacemaker.
     pub async fn propose_for_peer(&self, command: Arc<Command>) -> PeerResponse {
-        // A command that cannot get a fingerprint is refused when it is applied.
-        let command = self.add_fingerprint(Arc::clone(&command)).unwrap_or(command);
-        match self.write_locally(&command, None).await {
+        match self.admit_and_write_locally(Arc::unwrap_or_clone(command), None).await {
             Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
             Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),
             Ok(LocalOutcome::Unknown) => {
                 PeerResponse::Unknown("the leader changed while the command was in progress".to_owned())
             }
+            Err(ProposeError::NoLeader) => PeerResponse::NotLeader(None),
             Err(ProposeError::DiskFull) => PeerResponse::DiskFull,
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }

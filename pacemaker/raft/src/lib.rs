@@ -84,8 +84,6 @@ const WAITING_REQUESTS: u64 = 4_096;
 const LOG_DIRECTORY: &str = "raft";
 /// The snapshots' directory in the data directory.
 const SNAPSHOT_DIRECTORY: &str = "snapshots";
-/// The log of earlier versions of `pm`, which this version cannot read.
-const LOG_OF_FORMAT_1: &str = "raft.redb";
 
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -192,7 +190,7 @@ fn config() -> Config {
 
 /// True when `directory` holds a log. Blocks.
 pub fn has_log(directory: &Path) -> bool {
-    directory.join(LOG_DIRECTORY).exists() || directory.join(LOG_OF_FORMAT_1).exists()
+    directory.join(LOG_DIRECTORY).exists()
 }
 
 fn open(directory: &Path, replica: Arc<Replica>, metrics: &LogMetrics) -> Result<(LogStore, StateMachine), OpenError> {
@@ -212,12 +210,7 @@ fn open(directory: &Path, replica: Arc<Replica>, metrics: &LogMetrics) -> Result
 }
 
 fn open_log(directory: &Path, metrics: &LogMetrics) -> Result<LogStore, log_store::OpenError> {
-    let path = directory.join(LOG_DIRECTORY);
-    let old_log = directory.join(LOG_OF_FORMAT_1);
-    if !path.exists() && old_log.exists() {
-        return Err(log_store::OpenError::Format { path: old_log, found: "1".to_owned() });
-    }
-    LogStore::open(&path, metrics)
+    LogStore::open(&directory.join(LOG_DIRECTORY), metrics)
 }
 
 async fn initialize(raft: &Raft, member: u64, address: PeerAddress) -> Result<(), OpenError> {

@@ -90,9 +90,9 @@ pub struct Proposer {
 /// The result of giving a command to this pacemaker's Raft.
 #[derive(Debug)]
 pub(super) enum LocalOutcome {
-    /// The command has been applied.
+    /// The command has been applied or refused.
     Done {
-        /// The index of its log entry.
+        /// The index of its log entry; 0 if it was refused before it got into the log.
         index: u64,
         /// The result of `apply`.
         outcome: Result<Outcome, Rejection>,
@@ -114,8 +114,9 @@ impl Proposer {
         let started = Instant::now();
         let _in_flight = self.in_flight.token();
         let answer = match self.admit(command).await {
-            Ok(command) => self.write(command).await,
-            Err(rejection) => Ok(Err(rejection)),
+            Ok(Ok(command)) => self.write(command).await,
+            Ok(Err(rejection)) => Ok(Err(rejection)),
+            Err(error) => Err(error),
         };
         self.record_metrics(started, &answer);
         answer
@@ -129,7 +130,7 @@ impl Proposer {
         command: Command,
     ) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let started = Instant::now();
-        let answer = match self.write_locally(&Arc::new(command), Some(term)).await {
+        let answer = match self.admit_and_write_locally(command, Some(term)).await {
             Ok(LocalOutcome::Done { outcome, .. }) => Ok(outcome),
             Ok(LocalOutcome::NotLeader(leader)) => {
                 Err(leader.map_or(ProposeError::NoLeader, ProposeError::OtherLeader))
@@ -204,13 +205,21 @@ impl Proposer {
             .map_err(|_| ProposeError::DiskFull)
     }
 
-    /// Gives a command to this pacemaker's Raft, which accepts it only while this pacemaker leads, and only in `term`
-    /// if a term is given.
-    pub(super) async fn write_locally(
+    /// Like [`Self::write_locally`], for a command that has not been admitted here yet.
+    pub(super) async fn admit_and_write_locally(
         &self,
-        command: &Arc<Command>,
+        command: Command,
         term: Option<u64>,
     ) -> Result<LocalOutcome, ProposeError> {
+        match self.admit(command).await? {
+            Ok(command) => self.write_locally(&command, term).await,
+            Err(rejection) => Ok(LocalOutcome::Done { index: 0, outcome: Err(rejection) }),
+        }
+    }
+
+    /// Gives a command to this pacemaker's Raft, which accepts it only while this pacemaker leads, and only in `term`
+    /// if a term is given.
+    async fn write_locally(&self, command: &Arc<Command>, term: Option<u64>) -> Result<LocalOutcome, ProposeError> {
         if self.raft.is_leader() && !self.disk_space.has_space_for(command) {
             return Err(ProposeError::DiskFull);
         }

@@ -7,6 +7,9 @@
 //! Members report their protocol version when they connect ([`crate::peer`]). While a member is not connected, or has
 //! an earlier version, no version is adopted: after an adoption, the log could contain something that stops this
 //! member.
+//!
+//! The data of an older release has a version in force that is [too old](ProtocolVersion::is_too_old). Code outside the
+//! core assumes that this is never so, and [`Proposer::admit`] refuses its commands until the adoption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +17,12 @@ use std::time::Duration;
 use common::id::NodeId;
 use common::protocol::{Feature, ProtocolVersion};
 use pacemaker_core::State;
-use pacemaker_core::command::{AdoptProtocol, Command, Once, Rejection, RejectionCode};
+use pacemaker_core::command::{AdoptProtocol, Command, Rejection, RejectionCode};
 
 use crate::{ProposeError, Proposer};
 
-/// How long a command waits for the protocol version that it needs, if every pacemaker may have that version. After
-/// the last pacemaker has connected, the leader checks the group twice within this time.
+/// How long a command waits for the protocol version that it needs, if every pacemaker has that version. After the
+/// last pacemaker has connected, the leader checks the group twice within this time.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of the group, and its protocol version.
@@ -37,6 +40,59 @@ impl MemberProtocol {
     /// The member's version while it is connected. A member that is not connected may come back with another version.
     fn connected_protocol(&self) -> Option<ProtocolVersion> {
         if self.is_connected { self.protocol } else { None }
+    }
+}
+
+/// The reason why a command needs a protocol version.
+#[derive(Clone, Copy, Debug)]
+enum Requirement {
+    /// The command was derived from the state, by code that assumes at least the previous version.
+    PreviousVersion,
+    /// The previous release does not understand the command.
+    Feature(Feature),
+}
+
+impl Requirement {
+    fn of(command: &Command) -> Option<Self> {
+        if leads_to_adoption(command) {
+            return None;
+        }
+        Some(command.needs().map_or(Self::PreviousVersion, Self::Feature))
+    }
+
+    fn version(self) -> ProtocolVersion {
+        match self {
+            Self::PreviousVersion => ProtocolVersion::PREVIOUS,
+            Self::Feature(feature) => feature.since().max(ProtocolVersion::PREVIOUS),
+        }
+    }
+
+    /// The beginning of a refusal.
+    fn describe(self) -> String {
+        let version = self.version();
+        match self {
+            Self::PreviousVersion => {
+                format!("the cluster accepts no changes until every pacemaker has protocol version {version} or later")
+            }
+            Self::Feature(feature) => format!(
+                "the cluster does not support {feature} yet, because that needs protocol version {version} on every \
+                 pacemaker"
+            ),
+        }
+    }
+}
+
+/// True for the commands that a cluster may need before it can adopt a protocol version.
+fn leads_to_adoption(command: &Command) -> bool {
+    match command {
+        Command::Once(once) => leads_to_adoption(&once.command),
+        // In a cluster with protected applications, the removal of a lost pacemaker needs an approval.
+        Command::AskApproval(_)
+        | Command::DecideApproval(_)
+        | Command::UseApproval(_)
+        | Command::InitializeCluster(_)
+        | Command::AdoptProtocol(_) => true,
+        _ => false,
     }
 }
 
@@ -81,77 +137,74 @@ impl Proposer {
         Ok(())
     }
 
-    /// Prepares a command for the log. Refuses it while some pacemaker would not understand it.
-    pub(super) async fn admit(&self, command: Command) -> Result<Arc<Command>, Rejection> {
-        let supports_authors = self.replica.read(State::protocol).supports(Feature::Users);
-        let command = if supports_authors { command } else { command.with_author(None) };
-        if let Some(feature) = command.needs() {
-            self.until_active(feature).await?;
+    /// Prepares a command for the log, or refuses it while the protocol version that it needs is not in force. Every
+    /// proposal passes here.
+    pub(super) async fn admit(&self, command: Command) -> Result<Result<Arc<Command>, Rejection>, ProposeError> {
+        if let Some(requirement) = Requirement::of(&command)
+            && !self.reaches_version(requirement.version()).await?
+        {
+            return Ok(Err(self.refusal(requirement)));
         }
-        self.add_fingerprint(Arc::new(command))
+        Ok(command.with_fingerprint().map(Arc::new))
     }
 
-    /// Adds a fingerprint, which tells the command from others with the same key. The proposer does this from the
-    /// second protocol version on.
-    pub(super) fn add_fingerprint(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
-        let lacks_fingerprint = matches!(&*command, Command::Once(Once { fingerprint: None, .. }));
-        if !lacks_fingerprint || !self.replica.read(State::protocol).supports(Feature::Fingerprints) {
-            return Ok(command);
+    /// True if a version is in force. Waits for its adoption if no member prevents that.
+    async fn reaches_version(&self, version: ProtocolVersion) -> Result<bool, ProposeError> {
+        let is_in_force = || self.replica.read(State::protocol) >= version;
+        if is_in_force() {
+            return Ok(true);
         }
-        Arc::unwrap_or_clone(command).with_fingerprint().map(Arc::new)
+
+        // The adoption may be in the log, and not applied here yet.
+        self.barrier().await?;
+        if !self.members_without(version).is_empty() {
+            return Ok(is_in_force());
+        }
+
+        let adopted = self.replica.until_protocol(|active| *active >= version);
+        Ok(tokio::time::timeout(ADOPTION_TIMEOUT, adopted).await.is_ok())
     }
 
-    async fn until_active(&self, feature: Feature) -> Result<(), Rejection> {
-        let mut active = self.replica.protocol();
-        let is_old = |member: &MemberProtocol| member.protocol.is_some_and(|protocol| !protocol.supports(feature));
-        let timeout = if self.member_protocols().iter().any(is_old) { Duration::ZERO } else { ADOPTION_TIMEOUT };
-        let adopted = active.wait_for(|protocol| protocol.supports(feature));
-        match tokio::time::timeout(timeout, adopted).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(self.refusal(feature)),
-        }
+    /// The members that prevent the adoption of a version, because they are older or not connected.
+    fn members_without(&self, version: ProtocolVersion) -> Vec<MemberProtocol> {
+        let mut members = self.member_protocols();
+        members.retain(|member| member.connected_protocol().is_none_or(|protocol| protocol < version));
+        members
     }
 
-    fn refusal(&self, feature: Feature) -> Rejection {
-        let mut reasons: Vec<String> = self
-            .member_protocols()
-            .into_iter()
-            .filter(|member| member.connected_protocol().is_none_or(|protocol| !protocol.supports(feature)))
-            .map(|member| self.describe(member))
-            .collect();
-
+    fn refusal(&self, requirement: Requirement) -> Rejection {
+        let version = requirement.version();
+        let mut reasons: Vec<String> =
+            self.members_without(version).into_iter().map(|member| self.describe(member, version)).collect();
         if reasons.is_empty() {
             reasons.push("it will be in force in a moment, so try again".to_owned());
         }
 
         Rejection {
             code: RejectionCode::ProtocolNotActive,
-            message: format!(
-                "the cluster does not support {feature} yet, because that needs protocol version {} on every \
-                 pacemaker: {}",
-                feature.since(),
-                reasons.join("; ")
-            ),
+            message: format!("{}: {}", requirement.describe(), reasons.join("; ")),
             other: None,
         }
     }
 
     /// Why a member keeps a later protocol version from taking effect, and what to do.
-    fn describe(&self, member: MemberProtocol) -> String {
-        let protocol = member.connected_protocol();
+    fn describe(&self, member: MemberProtocol, wanted: ProtocolVersion) -> String {
+        // A member that is too old is refused, so it is not connected either.
+        let old_protocol = member.protocol.filter(|protocol| *protocol < wanted);
         let member = member.member;
         let name = self.replica.read(|state| {
             state.node(NodeId(member)).map_or_else(String::new, |node| format!(" ({})", node.description.name))
         });
 
-        match protocol {
+        match old_protocol {
             Some(protocol) => format!(
                 "node {member}{name} still has protocol version {protocol}, install the new pm there and \
                  restart its agent"
             ),
-            None => {
-                format!("node {member}{name} does not answer, start it or remove it (`pm cluster remove {member}`)")
-            }
+            None => format!(
+                "node {member}{name} does not answer, start it with the new pm or remove it \
+                 (`pm cluster remove {member}`)"
+            ),
         }
     }
 }
@@ -164,8 +217,12 @@ fn common_protocol(members: &[MemberProtocol]) -> Option<ProtocolVersion> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use pacemaker_core::command::DecideApproval;
+
     use super::*;
-    use crate::peer::PeerAddress;
+    use crate::peer::{PeerAddress, PeerResponse};
     use crate::tests::{initialize, start, workspace};
 
     #[test]
@@ -195,47 +252,66 @@ mod tests {
     async fn lone_pacemaker_adopts_its_protocol_version_and_fingerprints_keyed_commands() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
-        let term = proposer.status().term;
-        proposer.adopt_protocol(term).await.unwrap();
-        assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST, "no cluster yet");
+        proposer.adopt_protocol(proposer.status().term).await.unwrap();
+        assert!(replica.awaits_adoption(), "no cluster yet");
         proposer.propose(initialize()).await.unwrap().unwrap();
-
-        let once = |number| {
-            Command::Once(Once {
-                key: "key".to_owned(),
-                command: Box::new(workspace(number)),
-                fingerprint: None,
-                by: None,
-                story: None,
-            })
-        };
-        let first = proposer.propose(once(1)).await.unwrap();
 
         proposer.adopt_protocol(proposer.status().term).await.unwrap();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::CURRENT);
-        // A request that is repeated after an upgrade gets the answer from before the upgrade.
-        assert_eq!(proposer.propose(once(1)).await.unwrap(), first);
-        let rejection = proposer.propose(once(2)).await.unwrap().unwrap_err();
-        assert_eq!(rejection.code, RejectionCode::Invalid);
-        let fingerprinted = proposer.add_fingerprint(Arc::new(once(3))).unwrap();
-        assert!(matches!(&*fingerprinted, Command::Once(Once { fingerprint: Some(_), .. })), "{fingerprinted:?}");
+        let admitted = proposer.admit(workspace(1).with_key("key")).await.unwrap().unwrap();
+        assert!(matches!(&*admitted, Command::Once(once) if once.fingerprint.is_some()), "{admitted:?}");
+    }
+
+    /// Creates a cluster of protocol version 6, whose member 2 does not answer.
+    async fn create_old_cluster(proposer: &Proposer) {
+        proposer.propose(initialize()).await.unwrap().unwrap();
+        let adoption = AdoptProtocol { protocol: ProtocolVersion(6) };
+        proposer.propose(Command::AdoptProtocol(adoption)).await.unwrap().unwrap();
+        proposer.add_learner(2, PeerAddress::new(&testing::reserved_address().to_string())).await.unwrap();
+        proposer.wait_until(|metrics| metrics.membership_config.nodes().count() == 2, true).await;
     }
 
     #[tokio::test]
-    async fn command_that_a_member_may_not_support_is_refused_naming_that_member() {
+    async fn old_cluster_refuses_changes_and_names_the_missing_member() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
-        proposer.propose(initialize()).await.unwrap().unwrap();
-        proposer.add_learner(2, PeerAddress::new("two:1")).await.unwrap();
-        let newer = workspace(1).with_key("key").with_fingerprint().unwrap();
+        create_old_cluster(&proposer).await;
+        let term = proposer.status().term;
 
-        proposer.adopt_protocol(proposer.status().term).await.unwrap();
-        let refusal = proposer.propose(newer).await.unwrap().unwrap_err();
+        proposer.adopt_protocol(term).await.unwrap();
+        let PeerResponse::Proposed { outcome: forwarded, .. } = proposer.propose_for_peer(Arc::new(workspace(1))).await
+        else {
+            panic!("the peer gets no outcome");
+        };
+        let proposed = proposer.propose(workspace(1)).await.unwrap();
+        let decided = proposer.propose_as_leader(term, workspace(1)).await.unwrap();
 
-        assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST);
-        assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
-        assert!(refusal.message.contains("node 2 does not answer"), "{refusal}");
-        assert!(refusal.message.contains("pm cluster remove 2"), "{refusal}");
+        for outcome in [forwarded, proposed, decided] {
+            let refusal = outcome.unwrap_err();
+            assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
+            assert!(refusal.message.contains("node 2 does not answer"), "{refusal}");
+            assert!(refusal.message.contains("pm cluster remove 2"), "{refusal}");
+        }
+        assert!(replica.awaits_adoption());
+        assert_eq!(replica.read(State::workspaces).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn old_cluster_accepts_changes_once_the_missing_member_is_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (proposer, replica) = start(&directory).await;
+        create_old_cluster(&proposer).await;
+        let decision = Command::DecideApproval(DecideApproval { number: 1, login: None }).with_key("key");
+        assert!(proposer.admit(decision).await.unwrap().is_ok(), "the removal may need an approval");
+
+        proposer.remove_member(2, BTreeSet::new()).await.unwrap();
+        proposer.wait_until(|metrics| metrics.membership_config.nodes().count() == 1, true).await;
+        let (proposed, adopted) =
+            tokio::join!(proposer.propose(workspace(1)), proposer.adopt_protocol(proposer.status().term));
+
+        adopted.unwrap();
+        proposed.unwrap().unwrap();
+        assert_eq!(replica.read(State::protocol), ProtocolVersion::CURRENT);
     }
 }

@@ -174,13 +174,13 @@ mod tests {
 
     use super::*;
     use crate::peer::PeerAddress;
-    use crate::tests::{initialize, start, workspace};
+    use crate::tests::{create_cluster, start, workspace};
 
     #[tokio::test]
     async fn sole_survivor_keeps_its_state_and_supersedes_the_old_group() {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
-        proposer.propose(initialize()).await.unwrap().unwrap();
+        create_cluster(&proposer).await;
         proposer.propose(workspace(1)).await.unwrap().unwrap();
         let lost = PeerAddress::new("two:1");
         proposer.add_learner(2, lost.clone()).await.unwrap();

@@ -109,16 +109,32 @@ impl Replica {
         self.crons_changed.subscribe()
     }
 
-    /// The protocol version in force; notifies when a later one takes effect.
-    pub fn protocol(&self) -> watch::Receiver<ProtocolVersion> {
-        self.protocol.subscribe()
+    /// The oldest protocol version that another pacemaker may have.
+    pub fn oldest_peer_protocol(&self) -> ProtocolVersion {
+        self.read(State::protocol).max(ProtocolVersion::PREVIOUS)
+    }
+
+    /// True while the protocol version in force is too old for this program, as it is in the data of an older release
+    /// and before the cluster exists. Until a later version is adopted, nothing may be decided from the state.
+    pub fn awaits_adoption(&self) -> bool {
+        self.read(State::protocol).is_too_old()
+    }
+
+    /// Resolves when [`Self::awaits_adoption`] is false, which it then stays.
+    pub async fn until_adopted(&self) {
+        self.until_protocol(|active| !active.is_too_old()).await;
     }
 
     /// Resolves when a later protocol version than this is in force.
     pub async fn protocol_after(&self, protocol: ProtocolVersion) {
-        let mut active = self.protocol();
+        self.until_protocol(|active| *active > protocol).await;
+    }
+
+    /// Resolves when the protocol version in force meets a condition.
+    pub(crate) async fn until_protocol(&self, condition: impl FnMut(&ProtocolVersion) -> bool) {
+        let mut active = self.protocol.subscribe();
         // The channel cannot close, because the sender belongs to this replica.
-        if active.wait_for(|current| *current > protocol).await.is_err() {
+        if active.wait_for(condition).await.is_err() {
             std::future::pending::<()>().await;
         }
     }

@@ -328,19 +328,13 @@ async fn log_of_another_format_is_refused() {
     let error = open(&directory).unwrap_err();
 
     assert!(error.to_string().contains("format `99`"), "{error}");
-
-    fs::remove_dir_all(path(&directory)).unwrap();
-    fs::write(directory.path().join("raft.redb"), b"of an earlier release").unwrap();
-    assert!(super::has_log(directory.path()));
-    let error = super::open_log(directory.path(), &LogMetrics::default()).unwrap_err();
-    assert!(error.to_string().contains("format `1`"), "{error}");
 }
 
 #[tokio::test]
 async fn panic_while_applying_is_reported_within_a_second() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
-    proposer.propose(initialize()).await.unwrap().unwrap();
+    create_cluster(&proposer).await;
 
     replica.panics.store(true, Ordering::Relaxed);
     let failed = tokio::time::timeout(Duration::from_secs(1), async {
@@ -366,7 +360,7 @@ impl Wake for WakeCounter {
 async fn writes_do_not_wake_leadership_or_membership_watchers() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, _replica) = start(&directory).await;
-    proposer.propose(initialize()).await.unwrap().unwrap();
+    create_cluster(&proposer).await;
     let status = proposer.status();
     let group = proposer.group();
     let mut waiting = pin!(futures_util::future::join3(
@@ -448,7 +442,7 @@ async fn commit_index_is_persisted_with_a_later_write_or_at_shutdown() {
 async fn state_is_the_same_after_snapshots_a_purge_and_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
-    proposer.propose(initialize()).await.unwrap().unwrap();
+    create_cluster(&proposer).await;
     let rounds = (KEEP_BEHIND_SNAPSHOT + 2 * SNAPSHOT_EVERY) / 100;
     for round in 0..rounds {
         // These commands are refused, but still get into the log.
@@ -478,7 +472,7 @@ async fn state_is_the_same_after_snapshots_a_purge_and_a_restart() {
 async fn slow_state_reader_delays_applying_but_not_heartbeats() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
-    proposer.propose(initialize()).await.unwrap().unwrap();
+    create_cluster(&proposer).await;
 
     let (entered, has_entered) = oneshot::channel();
     let (release, released) = mpsc::channel();
@@ -517,6 +511,12 @@ pub(super) async fn start(directory: &TempDir) -> (Proposer, Arc<Replica>) {
     let metrics = LogMetrics::default();
     let proposer = super::start(directory.path(), founder, peers, Arc::clone(&replica), metrics).await.unwrap();
     (proposer, replica)
+}
+
+/// Creates a cluster with the newest protocol version.
+pub(super) async fn create_cluster(proposer: &Proposer) {
+    proposer.propose(initialize()).await.unwrap().unwrap();
+    proposer.adopt_protocol(proposer.status().term).await.unwrap();
 }
 
 pub(crate) fn initialize() -> Command {

@@ -11,7 +11,7 @@ use pacemaker_raft::{ProposeError, Proposer, Replica};
 use crate::config::{Config, token_hash};
 use crate::error::Error;
 
-/// The workspace that a new cluster has.
+/// The workspace that a cluster gets if it has none.
 const FIRST_WORKSPACE: &str = "default";
 
 /// Waits until the log is applied, and creates the cluster if there is none.
@@ -27,10 +27,15 @@ pub(crate) async fn prepare_cluster(config: &Config, proposer: &Proposer, replic
         }
     }
 
+    // Between these two steps, the proposer refuses all changes. So a new cluster does everything by the newest rules.
     if config.founder {
         create_cluster(config, proposer, replica).await?;
     }
     adopt_protocol(proposer).await;
+
+    if config.founder && !replica.awaits_adoption() {
+        ensure_workspace(proposer, replica).await?;
+    }
 
     // With certificates, only the founder and people use tokens.
     if config.tls.is_none() {
@@ -76,6 +81,11 @@ async fn create_cluster(config: &Config, proposer: &Proposer, replica: &Replica)
         propose(proposer, command).await?;
     }
 
+    Ok(())
+}
+
+/// Creates a workspace if the cluster has none.
+async fn ensure_workspace(proposer: &Proposer, replica: &Replica) -> Result<(), Error> {
     if replica.read(|state| state.workspaces().is_empty()) {
         let stub = WorkspaceStub::parse(FIRST_WORKSPACE).expect("the name is valid");
         let command =

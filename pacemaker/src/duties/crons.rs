@@ -158,16 +158,14 @@ impl CronLoop {
     /// Abandons what this pacemaker was running before its process ended, because no other pacemaker can know the
     /// results.
     async fn abandon_interrupted_runs(&self) {
+        self.parts.replica.until_adopted().await;
+
         let proposer = &self.parts.proposer;
         loop {
             let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
             let command = Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
-            let is_initialized = match proposer.barrier().await {
-                Ok(()) => self.parts.replica.read(State::is_initialized),
-                Err(_) => false,
-            };
 
-            if is_initialized {
+            if proposer.barrier().await.is_ok() {
                 match proposer.propose(command).await {
                     Ok(Ok(_)) => return,
                     Ok(Err(rejection)) => {

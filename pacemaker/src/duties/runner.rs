@@ -93,11 +93,16 @@ impl Duties<'_> {
 
         let proposer = self.proposer.clone();
         let shutdown = self.shutdown.clone();
-        self.tasks.spawn(boxed(run(work, proposer, shutdown)));
+        self.tasks.spawn(boxed(run(work, proposer, Arc::clone(self.replica), shutdown)));
     }
 }
 
-async fn run(work: TermWork, proposer: Proposer, shutdown: CancellationToken) {
+async fn run(work: TermWork, proposer: Proposer, replica: Arc<Replica>, shutdown: CancellationToken) {
+    // Refusing the commands of a duty is not enough, because it also acts on servers, buckets and files.
+    if shutdown.run_until_cancelled(replica.until_adopted()).await.is_none() {
+        return;
+    }
+
     loop {
         let status = proposer.status();
         tokio::select! {

@@ -20,11 +20,12 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use common::api::{Access, git};
+use common::api::{Access, PROTOCOL_HEADER, git};
 use common::node::Role;
+use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
-use http::HeaderValue;
 use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue};
 use node::tls::{PeerIdentity, wall_clock};
 use pacemaker_core::command::{Command, RecordTokenUse};
 use pacemaker_core::lookups::scopes::scope_names;
@@ -33,9 +34,9 @@ use pacemaker_core::records::users::Scope;
 use pacemaker_core::users::rights;
 
 use crate::config::{TOKEN_MAX_CHARACTERS, token_hash};
-use crate::http::Api;
 use crate::http::application_names::NameInPath;
 use crate::http::error::{ApiResult, Failure};
+use crate::http::{Api, protocol};
 use crate::monitoring::metrics::RequestLabel;
 
 use self::deadline::Leader;
@@ -67,7 +68,8 @@ pub(crate) async fn middleware(State(gate): State<Gate>, mut request: Request, n
         Some(name) => Err(name.not_found()),
         None => Ok(caller),
     });
-    let response = match admission {
+    let admission = admission.and_then(|caller| gate.check_protocol(request.headers(), &caller).map(|()| caller));
+    let mut response = match admission {
         Err(failure) if gate.is_for_git() => failure.for_git(),
         Err(failure) => failure.into_response(),
         Ok(caller) => {
@@ -76,6 +78,7 @@ pub(crate) async fn middleware(State(gate): State<Gate>, mut request: Request, n
             gate.run_handler(&caller, next.run(request)).await
         }
     };
+    response.headers_mut().insert(PROTOCOL_HEADER, ProtocolVersion::CURRENT.0.into());
 
     gate.api
         .metrics
@@ -114,6 +117,14 @@ pub(crate) fn secret_of(header: &HeaderValue, accepted: AcceptedSchemes) -> Opti
 impl Gate {
     fn is_for_git(&self) -> bool {
         self.route.starts_with(git::PREFIX)
+    }
+
+    fn check_protocol(&self, request: &HeaderMap, caller: &Caller) -> ApiResult<()> {
+        // The endpoint of pacemakers refuses them itself, in a form that they understand.
+        if self.access == Access::Peer {
+            return Ok(());
+        }
+        protocol::check_caller(request, caller, self.route)
     }
 
     fn leader(&self) -> Leader {

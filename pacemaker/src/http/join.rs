@@ -12,7 +12,7 @@ use crate::http::Api;
 use crate::http::certificates::{SignedCertificate, authority, pacemakers, sign};
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::protocol::check_pacemaker;
+use crate::http::protocol::check_joining;
 use crate::http::workspaces::unexpected_outcome;
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -43,7 +43,7 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
         }
     }
 
-    check_pacemaker(&api, &headers, &request.description)?;
+    check_joining(&api, &headers, &request.description)?;
     authority.check_request(&request.signing_request).map_err(|error| super::certificates::refused(&error))?;
 
     let name = request.description.name.clone();

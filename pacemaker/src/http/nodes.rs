@@ -27,7 +27,7 @@ use crate::http::authentication::{Caller, removed};
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query};
-use crate::http::protocol::{check_pacemaker, protocol_of};
+use crate::http::protocol::{check_registering, protocol_of};
 use crate::http::watch::watch;
 use crate::http::workspaces::unexpected_outcome;
 use crate::http::{Api, visitor};
@@ -61,7 +61,7 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<NodeEntry>> {
 
 async fn register(api: Arc<Api>, call: Call<(), NoQuery, NodeDescription>) -> ApiResult<NodeRegistered> {
     let description = call.body;
-    check_pacemaker(&api, &call.headers, &description)?;
+    check_registering(&api, &call.headers, &description)?;
     let command = match call.caller.node() {
         // The machine has already joined, and its certificate says which node it is.
         Some(node) => Command::DescribeNode(DescribeNode { node, description }),

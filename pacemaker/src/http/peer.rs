@@ -96,10 +96,10 @@ fn admit(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Res
         return refuse(MEMBER_REMOVED, detail);
     }
 
-    let active = api.read(pacemaker_core::State::protocol);
-    if hello.protocol < active {
+    let needed = api.replica.oldest_peer_protocol();
+    if hello.protocol < needed {
         let detail = format!(
-            "The pm of member {} supports protocol version {}, but the cluster uses version {active}: \
+            "The pm of member {} has protocol version {}, but the cluster needs version {needed} or later: \
              install the new pm there, and restart its agent.",
             hello.member, hello.protocol
         );

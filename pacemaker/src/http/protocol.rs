@@ -1,36 +1,78 @@
 //! The protocol version of each node's program, and which programs are too old for a pacemaker.
 
-use common::api::PROTOCOL_HEADER;
+use common::api::{PROTOCOL_HEADER, ProblemCode, nodes, routes};
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
 use common::protocol::ProtocolVersion;
 use http::HeaderMap;
-use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
-use pacemaker_raft::peer::PROTOCOL_TOO_OLD;
 
 use crate::http::Api;
+use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
 
-/// Refuses a machine that is to be a pacemaker but could not read the log. Hearts and routers of any version are
-/// welcome.
-pub(crate) fn check_pacemaker(api: &Api, request: &HeaderMap, description: &NodeDescription) -> ApiResult<()> {
-    let header = request.get(PROTOCOL_HEADER).and_then(|value| value.to_str().ok());
-    let protocol = ProtocolVersion::from_header(header);
-    let active = api.read(State::protocol);
-    if protocol >= active || !description.roles.contains(&Role::Pacemaker) {
-        return Ok(());
-    }
+/// The endpoints through which a node takes part in the cluster.
+const ROUTES_OF_AGENTS: [&str; 4] =
+    [nodes::REGISTER.path, nodes::REPORT.path, nodes::ASSIGNMENT.path, routes::TABLE.path];
 
-    Err(Failure::conflict(
-        PROTOCOL_TOO_OLD,
-        "This machine's pm is too old for a pacemaker.",
-        format!(
-            "The cluster uses protocol version {active}, but the pm of `{}` supports version {protocol}: \
-             install the new pm there, and start it again.",
-            description.name
-        ),
+/// The protocol version that a request names.
+fn named_protocol(request: &HeaderMap) -> Option<ProtocolVersion> {
+    let header = request.get(PROTOCOL_HEADER)?;
+    Some(ProtocolVersion::from_header(header.to_str().ok()))
+}
+
+/// Refuses a node or a `pm` from before the previous release.
+///
+/// A request that names no version is from a script, and is accepted. The first release names none either. Its agents
+/// are recognized by their certificates, because they would ignore the access rules and sandboxes that they are sent.
+pub(super) fn check_caller(request: &HeaderMap, caller: &Caller, route: &str) -> ApiResult<()> {
+    let is_agent = caller.node().is_some() && ROUTES_OF_AGENTS.contains(&route);
+    let protocol = named_protocol(request).or(is_agent.then_some(ProtocolVersion::FIRST));
+    let Some(protocol) = protocol.filter(|protocol| protocol.is_too_old()) else {
+        return Ok(());
+    };
+
+    let needed = ProtocolVersion::PREVIOUS;
+    Err(match caller.node() {
+        Some(node) => node_too_old(&format!("node {node}"), protocol, needed),
+        None => too_old(format!(
+            "This pm has protocol version {protocol}, but the cluster needs version {needed} or later: \
+             install the new pm on this machine."
+        )),
+    })
+}
+
+/// Refuses a machine that is too old to join the cluster with its roles.
+pub(super) fn check_joining(api: &Api, request: &HeaderMap, description: &NodeDescription) -> ApiResult<()> {
+    // Only agents join, so this is not a script.
+    let protocol = named_protocol(request).unwrap_or(ProtocolVersion::FIRST);
+    check_roles(api, protocol, description)
+}
+
+/// Refuses a node that is too old for the roles with which it registers.
+pub(super) fn check_registering(api: &Api, request: &HeaderMap, description: &NodeDescription) -> ApiResult<()> {
+    named_protocol(request).map_or(Ok(()), |protocol| check_roles(api, protocol, description))
+}
+
+fn check_roles(api: &Api, protocol: ProtocolVersion, description: &NodeDescription) -> ApiResult<()> {
+    // A pacemaker must also understand everything in the log.
+    let is_pacemaker = description.roles.contains(&Role::Pacemaker);
+    let needed = if is_pacemaker { api.replica.oldest_peer_protocol() } else { ProtocolVersion::PREVIOUS };
+    if protocol < needed {
+        return Err(node_too_old(&format!("`{}`", description.name), protocol, needed));
+    }
+    Ok(())
+}
+
+fn node_too_old(node: &str, protocol: ProtocolVersion, needed: ProtocolVersion) -> Failure {
+    too_old(format!(
+        "The pm of {node} has protocol version {protocol}, but the cluster needs version {needed} or later: \
+         install the new pm there, and restart its agent."
     ))
+}
+
+fn too_old(detail: String) -> Failure {
+    Failure::conflict(ProblemCode::ProtocolTooOld.as_str(), "This pm is too old for the cluster.", detail)
 }
 
 /// The protocol version of a node, from its last report or from the connections between pacemakers.

@@ -86,6 +86,8 @@ impl Blobs {
     }
 
     async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
+        replica.until_adopted().await;
+
         let mut unused = UnusedPackages::default();
         let mut seen = SeenPackages::default();
         let mut interval = host::ticker(SWEEP_INTERVAL);
@@ -97,6 +99,8 @@ impl Blobs {
     }
 
     async fn collect(&self, replica: &Arc<Replica>, proposer: &Proposer) {
+        replica.until_adopted().await;
+
         let started = Instant::now();
         let mut interval = host::ticker(COLLECT_INTERVAL);
         loop {

@@ -31,6 +31,8 @@ mod packages;
 #[cfg(test)]
 mod packages_shared;
 #[cfg(test)]
+mod protocol;
+#[cfg(test)]
 mod secure;
 #[cfg(test)]
 mod security;

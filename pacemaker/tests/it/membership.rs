@@ -145,7 +145,8 @@ async fn invalid_peers_are_rejected_during_the_handshake() {
     assert_eq!(request(NODE, &cluster, 2, 3).await, refused("wrong_member"));
     assert_eq!(request(NODE, &cluster, 1, 1).await, refused("log_lost"));
     assert_eq!(request(NODE, &cluster, 2, 1).await, None, "it may be new");
-    assert_eq!(request_with(ProtocolVersion::FIRST.0, NODE, &cluster, 2, 1).await, refused("release_too_old"));
+    // A new cluster uses the newest protocol version.
+    assert_eq!(request_with(ProtocolVersion::PREVIOUS.0, NODE, &cluster, 2, 1).await, refused("release_too_old"));
 }
 
 #[tokio::test]

@@ -134,7 +134,7 @@ impl Access {
             // For https, this trusts the authorities of this machine.
             Some(_) | None => Client::new(endpoints, token),
         };
-        result.map_err(|error| {
+        result.map(Client::refusing_old_pacemakers).map_err(|error| {
             CommandError::api("use the cluster's URL", url, &error).next("a URL looks like https://10.0.0.1:4250")
         })
     }

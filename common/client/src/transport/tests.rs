@@ -216,3 +216,61 @@ async fn watch_fails_over_with_the_reports_when_a_pacemaker_is_paused() {
 
     assert_eq!(watching.await.unwrap().unwrap(), Some(7));
 }
+
+const NAMES_PROTOCOL: &str = "HTTP/1.1 200 OK\r\npm-release: 1000\r\ncontent-length: 1\r\n\r\n7";
+const WRONG_METHOD: &str = "HTTP/1.1 405 Method Not Allowed\r\ncontent-length: 0\r\n\r\n";
+const NO_SUCH_PATH: &str = "HTTP/1.1 404 Not Found\r\ncontent-length: 49\r\n\r\n\
+                            {\"status\":404,\"code\":\"path_not_found\",\"title\":\"\"}";
+
+fn checking_transport_to(endpoints: &[&str]) -> Transport {
+    Transport { protocol_check: Some(ProtocolCheck::default()), ..transport_to(endpoints) }
+}
+
+#[tokio::test]
+async fn pacemaker_that_names_its_protocol_version_is_not_probed() {
+    let server = ScriptedServer::start(&[NAMES_PROTOCOL]).await;
+    let transport = checking_transport_to(&[&server.url]);
+
+    transport.get::<u32>("ask", "/", &NoQuery {}).await.unwrap();
+    transport.report(&REPORT, &1).await.unwrap();
+
+    assert_eq!(server.requests(), 2);
+}
+
+#[tokio::test]
+async fn pacemaker_of_the_previous_release_is_probed_once() {
+    let server = ScriptedServer::start(&[OK_RESPONSE, WRONG_METHOD, OK_RESPONSE]).await;
+    let transport = checking_transport_to(&[&server.url]);
+
+    for _ in 0..2 {
+        assert_eq!(transport.get::<u32>("ask", "/", &NoQuery {}).await.unwrap(), 7);
+    }
+
+    assert_eq!(server.requests(), 3);
+}
+
+#[tokio::test]
+async fn older_pacemaker_gets_no_change_until_it_is_upgraded() {
+    let server = ScriptedServer::start(&[NO_SUCH_PATH, BUSY_RESPONSE, WRONG_METHOD, OK_RESPONSE]).await;
+    let transport = checking_transport_to(&[&server.url]);
+
+    let too_old = transport.report(&REPORT, &1).await.unwrap_err();
+    let starting = transport.report(&REPORT, &1).await.unwrap_err();
+
+    assert!(too_old.to_string().contains("stop the agents on all machines"), "{too_old}");
+    assert_eq!(starting.status(), Some(503));
+    assert_eq!(server.requests(), 2, "only the probes were sent");
+    transport.report(&REPORT, &1).await.unwrap();
+}
+
+#[tokio::test]
+async fn answer_of_an_older_pacemaker_is_not_used() {
+    let old = ScriptedServer::start(&[OK_RESPONSE, NO_SUCH_PATH]).await;
+    let closing = ScriptedServer::start(&[CLOSE]).await;
+    let transport = checking_transport_to(&[&old.url, &closing.url]);
+
+    let error = transport.get::<u32>("ask", "/", &NoQuery {}).await.unwrap_err();
+
+    assert_eq!(error.problem().unwrap().code, "release_too_old");
+    assert!(error.to_string().contains(&old.url), "{error}");
+}

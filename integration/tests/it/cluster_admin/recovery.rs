@@ -12,7 +12,7 @@ pub(super) const HOST: &str = "web.hello.default.localhost";
 
 impl Admin {
     /// `pm cluster recover` on a machine.
-    async fn recover(&self, machine: u16, extra: &[&str]) -> Result<PmOutput> {
+    pub(super) async fn recover(&self, machine: u16, extra: &[&str]) -> Result<PmOutput> {
         let data = format!("--data-dir={}", self.data(machine).display());
         let arguments = [&["cluster", "recover", &data], extra].concat();
         self.pm(&arguments).await

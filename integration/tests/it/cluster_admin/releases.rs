@@ -1,7 +1,8 @@
-//! Machines with released versions and machines with this build, in one cluster.
+//! Machines of the previous release in one cluster with this build, and the data of all releases.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use common::api::applications::RESTART;
@@ -9,13 +10,14 @@ use common::api::jobs::LIST;
 use common::api::{CreateWorkspace, JobFilter};
 use common::id::WorkspaceStub;
 use common::protocol::ProtocolVersion;
-use integration::{Connection, Load, Released, TestApp, eventually};
+use integration::{Connection, Load, PortRange, Released, TestApp, eventually, lasts};
 use pacemaker_client::Client;
 use serde_json::Value;
 use testing::{need, require};
 
 use super::recovery::HOST;
-use super::{ALL, Admin, text};
+use super::{Admin, text};
+use crate::cluster_up::PREVIOUS_RELEASE;
 
 /// Connections of each router's load.
 const CONNECTIONS: usize = 4;
@@ -23,6 +25,10 @@ const CONNECTIONS: usize = 4;
 const REQUESTS: u64 = 40;
 /// How often the lead may be handed to the wrong machine.
 const HAND_OVERS: u32 = 10;
+/// The first port of the range with which the three servers of format 6 were recorded. No other test takes it.
+const FIRST_RECORDED_PORT: u16 = 9_600;
+/// Twice the time after which the leader of those servers takes a silent node for dead.
+const LONGER_THAN_NODE_TTL: Duration = Duration::from_secs(6);
 
 /// A client of each machine's pacemaker.
 type Clients = BTreeMap<u16, Client>;
@@ -80,25 +86,6 @@ impl Admin {
         bail!("none of {machines:?} leads")
     }
 
-    /// Isolates an upgraded cluster while each router has requests. Without root, it cannot be isolated.
-    async fn isolate_under_load(&self) -> Result<()> {
-        let isolate = ["cluster", "isolate", "--yes"];
-        if !rustix::process::geteuid().is_root() {
-            return self.pm(&isolate).await?.failure().map(drop);
-        }
-
-        let loads: Vec<Load> = (1..=3)
-            .map(|machine| Ok(Load::start(self.router(machine).parse()?, HOST, CONNECTIONS)))
-            .collect::<Result<_>>()?;
-        let output = self.pm(&isolate).await?.success()?;
-        assert!(output.stderr.contains("restarts default/hello"), "{output:?}");
-        for load in loads {
-            load.wait_for(REQUESTS).await?;
-            load.stop().await.all_answered()?;
-        }
-        Ok(())
-    }
-
     /// Each pacemaker changes something, and another pacemaker gets the same request again.
     async fn exercise(&self, clients: &Clients, site: &TestApp, round: &str) -> Result<()> {
         for (machine, client) in clients {
@@ -149,30 +136,10 @@ fn workspace(stub: &str) -> Result<CreateWorkspace> {
     Ok(CreateWorkspace { name: stub.to_owned(), stub: WorkspaceStub::parse(stub)?, tags: BTreeMap::new() })
 }
 
-#[tokio::test]
-async fn first_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::FIRST).await
-}
-
-#[tokio::test]
-async fn third_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::THIRD).await
-}
-
-#[tokio::test]
-async fn fourth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::FOURTH).await
-}
-
-#[tokio::test]
-async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::FIFTH).await
-}
-
-async fn check_interop(released: Released) -> Result<()> {
+async fn check_interop() -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
-    let old = released.program(admin.directory.path())?;
+    let old = PREVIOUS_RELEASE.program(admin.directory.path())?;
     admin.programs = (1..=3).map(|machine| (machine, old.clone())).collect();
     let created = admin.make_three().await?;
     let clients = admin.clients(&created)?;
@@ -189,7 +156,7 @@ async fn check_interop(released: Released) -> Result<()> {
     admin.exercise(&clients, &site, "new-leads").await?;
 
     let status = clients[&3].cluster_status().await?;
-    assert_eq!(status.protocol.0, released.protocol);
+    assert_eq!(status.protocol, ProtocolVersion::PREVIOUS);
     eventually("the mixed cluster is well", || async {
         let status = admin.pm(&["cluster", "status"]).await.ok()?.stdout;
         status.contains("All is well.").then_some(())
@@ -217,89 +184,112 @@ async fn check_interop(released: Released) -> Result<()> {
     }
     assert_eq!(count_workspaces().await?, count);
 
-    if released.protocol < Released::FIFTH.protocol {
-        return admin.isolate_under_load().await;
-    }
-
-    // Later versions of `pm` isolate a new cluster if they can.
-    let isolation = admin.json(&["cluster", "isolate", "show"]).await?;
-    assert_eq!(isolation["is_on"], rustix::process::geteuid().is_root());
     Ok(())
 }
 
-#[tokio::test]
-async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<()> {
-    require(&[need::RELEASED_PROGRAMS]);
-    let mut admin = Admin::new()?;
-    let directory = admin.directory.path();
-    let first = Released::FIRST.program(directory)?;
-    let second = Released::SECOND.program(directory)?;
-    admin.init().await?;
-    admin.start(1)?;
-    admin.wait_for_nodes(1).await?;
-    admin.programs = [(2, second), (3, first)].into();
-
-    let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
-    let output = admin.join_expecting_refusal(2, text(&token["join_command"])?).await?;
-    assert!(output.contains("install the new pm there"), "{output}");
-
-    for (machine, count) in [(2, 2), (3, 3)] {
-        let token = admin.json(&["cluster", "token", "--roles", "heart,router"]).await?;
-        admin.join(machine, text(&token["join_command"])?)?;
-        admin.wait_for_nodes(count).await?;
+impl Admin {
+    /// The three machines of a cluster of format 6, none of which runs. Their certificates have expired.
+    async fn with_data_of_three_old_servers() -> Result<Self> {
+        let mut admin = Self::new()?;
+        // The log has the addresses of the pacemakers.
+        admin.ports =
+            eventually("the ports are free", || async { PortRange::starting_at(FIRST_RECORDED_PORT) }).await?;
+        Released::SIXTH.data("three-servers", admin.directory.path())?;
+        Ok(admin)
     }
-    if admin.json(&["cluster", "isolate", "show"]).await?["is_on"] == true {
-        eventually("both hearts have reported what they lack", || async {
-            let status = admin.pm(&["cluster", "status"]).await.ok()?.stdout;
-            (status.matches("because it cannot isolate").count() == 2).then_some(())
+
+    /// Waits until these machines serve the application of the three old servers.
+    async fn wait_for_hello(&self, machines: &[u16]) -> Result<()> {
+        for machine in machines {
+            eventually(&format!("machine {machine} serves hello"), || async {
+                self.get_body(*machine).await.ok().filter(|body| body.starts_with("200 "))
+            })
+            .await
+            .with_context(|| self.logs())?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the newest protocol version is in force, and checks that nothing of the old cluster is missing.
+    async fn check_old_cluster_is_whole(&self) -> Result<()> {
+        eventually("the newest protocol version is in force", || async {
+            let status = self.json(&["cluster", "status"]).await.ok()?;
+            (status["release"] == ProtocolVersion::CURRENT.0).then_some(())
         })
-        .await?;
-        let mut site = TestApp::site("new", "isolated")?;
-        admin.pm(&["deploy", site.set("/instances/0/quantity", 3.into())?.argument()?]).await?.success()?;
-        assert_eq!(admin.json(&["node", "show", "1"]).await?["instances"], 3);
-        admin.pm(&["delete", "new", "--yes"]).await?.success()?;
-        admin.pm(&["cluster", "isolate", "--off"]).await?.success()?;
-    }
+        .await
+        .with_context(|| self.logs())?;
 
-    let mut site = TestApp::site("hello", "one")?;
-    site.set("/instances/0/quantity", 3.into())?;
-    admin.pm(&["deploy", site.argument()?]).await?.success()?;
-    for machine in [2, 3] {
-        assert_eq!(admin.get_body(machine).await?, "200 one");
+        let secret = self.pm(&["run", "hello", "--", "printenv", "API_KEY"]).await?.success()?;
+        assert!(secret.stdout.contains("secret-of-hello"), "{secret:?}");
+        assert!(self.pm(&["workspace", "list"]).await?.success()?.stdout.contains("staging"));
+        self.pm(&["workspace", "create", "later"]).await?.success()?;
+        Ok(())
     }
+}
 
-    let expected = [ProtocolVersion::CURRENT, ProtocolVersion(2), ProtocolVersion::FIRST].map(|protocol| protocol.0);
-    let nodes = eventually("all have said their release", || async {
-        let nodes = admin.wait_for_nodes(3).await.ok()?;
-        let protocols: Vec<_> = nodes.iter().map(|node| &node["release"]).collect();
-        (protocols == expected).then_some(nodes)
+/// One test with several parts, because all need the same ports.
+#[tokio::test]
+async fn three_servers_of_format_6_come_back_after_they_are_restarted_together() -> Result<()> {
+    come_back_together().await?;
+    come_back_without_a_lost_server().await?;
+    come_back_without_a_majority().await
+}
+
+async fn come_back_together() -> Result<()> {
+    let mut admin = start_two_old_servers().await?;
+
+    admin.start(3)?;
+
+    admin.wait_for_voters(3).await?;
+    admin.wait_for_nodes(3).await?;
+    admin.check_old_cluster_is_whole().await?;
+    admin.pm(&["restart", "hello"]).await?.success()?;
+    admin.wait_for_hello(&[1, 2, 3]).await
+}
+
+async fn come_back_without_a_lost_server() -> Result<()> {
+    let admin = start_two_old_servers().await?;
+
+    // A planner would have noticed the silent node by now.
+    lasts(LONGER_THAN_NODE_TTL).await;
+    let nodes = admin.json(&["node", "list"]).await?;
+    assert_eq!(nodes[2]["state"], "active", "{nodes}");
+    admin.pm(&["cluster", "remove", "3"]).await?.success()?;
+
+    admin.remove_dead_node(3).await?;
+    admin.check_old_cluster_is_whole().await?;
+    admin.wait_for_hello(&[1, 2]).await
+}
+
+async fn come_back_without_a_majority() -> Result<()> {
+    let mut admin = Admin::with_data_of_three_old_servers().await?;
+
+    admin.recover(1, &["--yes"]).await?.success()?;
+    admin.start(1)?;
+
+    admin.wait_for_nodes(1).await?;
+    admin.check_old_cluster_is_whole().await?;
+    admin.wait_for_hello(&[1]).await
+}
+
+/// Starts two of three servers of format 6, and checks that they serve visitors and wait for the third.
+async fn start_two_old_servers() -> Result<Admin> {
+    let mut admin = Admin::with_data_of_three_old_servers().await?;
+    admin.start(1)?;
+    admin.start(2)?;
+
+    let status = eventually("a pacemaker leads", || async {
+        admin.json(&["cluster", "status"]).await.ok().filter(|status| !status["leader"].is_null())
     })
     .await
     .with_context(|| admin.logs())?;
+    assert_eq!(status["release"], 6, "{status}");
+    assert!(status["problems"].to_string().contains("accepts no changes"), "{status}");
 
-    for node in nodes {
-        let view = admin.json(&["node", "show", &node["id"].to_string()]).await?;
-        assert_eq!(view["instances"], 1, "{view}");
-    }
-    old_routers_keep_a_private_application_closed(&mut admin).await
-}
-
-async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Result<()> {
-    let status = async |router: String| {
-        Some(Connection::open(router.parse().ok()?).await.ok()?.get(HOST, "/").await.ok()?.status)
-    };
-    admin.pm(&["access", "login", "hello"]).await?.success()?;
-    for machine in [2, 3] {
-        assert_eq!(status(admin.router(machine)).await, Some(503));
-    }
-
-    admin.programs.remove(&2);
-    admin.stop_one(2).await?;
-    admin.start(2)?;
-    eventually("the upgraded router asks for a login", || async {
-        (status(admin.router(2)).await? == 401).then_some(())
-    })
-    .await
+    let refusal = admin.pm(&["workspace", "create", "early"]).await?.failure()?.stderr;
+    assert!(refusal.contains("node 3 (machine-3) does not answer"), "{refusal}");
+    admin.wait_for_hello(&[1, 2]).await?;
+    Ok(admin)
 }
 
 /// The certificates in the old data have expired in the meantime.
@@ -355,16 +345,7 @@ mod gate {
     use super::*;
 
     #[tokio::test]
-    async fn sixth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-        check_interop(Released::SIXTH).await
-    }
-}
-
-mod soak {
-    use super::*;
-
-    #[tokio::test]
-    async fn second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-        check_interop(Released::SECOND).await
+    async fn previous_release_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+        check_interop().await
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::api::ProblemCode;
 use common::id::NodeId;
 use common::protocol::ProtocolVersion;
 use http::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
@@ -12,7 +13,6 @@ use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use hyper::body::Body;
 use hyper_util::rt::TokioIo;
 use node::tls::{ExpectedPeer, Tls};
-use pacemaker_core::State;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -47,9 +47,8 @@ pub mod headers {
 
 /// The code for a member that was removed from the group.
 pub const MEMBER_REMOVED: &str = "member_removed";
-/// The code for a member whose program does not know the protocol version in force, and so would not understand the
-/// log.
-pub const PROTOCOL_TOO_OLD: &str = "release_too_old";
+/// The code for a member whose program is too old for this one, or for the protocol version in force.
+pub const PROTOCOL_TOO_OLD: &str = ProblemCode::ProtocolTooOld.as_str();
 
 /// An open connection.
 pub(super) type Stream = TokioIo<hyper::upgrade::Upgraded>;
@@ -158,12 +157,12 @@ pub(super) enum ConnectError {
     #[error("{0}")]
     WrongPeer(String),
     /// The peer would not understand what is in the log.
-    #[error("its pm has protocol version {found}, but the cluster uses protocol version {active}")]
+    #[error("its pm has protocol version {found}, but the cluster needs version {needed} or later")]
     OldProtocol {
         /// The peer's version.
         found: ProtocolVersion,
-        /// The version in force.
-        active: ProtocolVersion,
+        /// The oldest version that it may have.
+        needed: ProtocolVersion,
     },
 }
 
@@ -241,9 +240,9 @@ async fn upgrade(
     if hello.is_foreign(credentials.cluster().as_deref()) {
         return Err(ConnectError::WrongPeer("the peer belongs to another cluster".to_owned()));
     }
-    let active = credentials.replica.read(State::protocol);
-    if hello.protocol < active {
-        return Err(ConnectError::OldProtocol { found: hello.protocol, active });
+    let needed = credentials.replica.oldest_peer_protocol();
+    if hello.protocol < needed {
+        return Err(ConnectError::OldProtocol { found: hello.protocol, needed });
     }
 
     let upgraded = hyper::upgrade::on(response).await.map_err(ConnectError::Handshake)?;

@@ -339,10 +339,19 @@ fn problems_of_group(
     if group.is_joint {
         problems.push("The group of pacemakers is changing.".to_owned());
     }
+    if status.protocol.is_too_old() {
+        problems.push(format!(
+            "The cluster still uses protocol version {}, so it accepts no changes, runs no crons or backups, and \
+             replaces nothing that fails. Start every pacemaker with the new pm, or remove a lost pacemaker with \
+             `pm cluster remove`.",
+            status.protocol
+        ));
+    }
 
     let mut problems: Vec<_> = problems.into_iter().map(MachineProblem::general).collect();
+    let needed_protocol = status.protocol.max(ProtocolVersion::PREVIOUS);
     for member in &status.members {
-        for text in problems_of_member(member, status.protocol, now) {
+        for text in problems_of_member(member, needed_protocol, now) {
             problems.push(MachineProblem::of(member.node, text));
         }
     }
@@ -358,19 +367,19 @@ fn problems_of_group(
     problems
 }
 
-/// The problems of one pacemaker, given the active protocol version.
-fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timestamp) -> Vec<String> {
+/// The problems of one pacemaker, given the oldest protocol version that it may have.
+fn problems_of_member(member: &MemberView, needed: ProtocolVersion, now: Timestamp) -> Vec<String> {
     let name = format!("Node {} ({})", member.node, member.name);
-    if let Some(old) = member.known_protocol.filter(|protocol| *protocol < active) {
+    if let Some(old) = member.known_protocol.filter(|protocol| *protocol < needed) {
         return vec![format!(
-            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {active}: \
+            "{name} has a pm with protocol version {old}, but the cluster needs version {needed} or later: \
              install the new pm there, and restart its agent."
         )];
     }
     if member.part == MemberPart::Joining {
         return vec![format!(
             "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, \
-             that its pm has protocol version {active} or later, and that it is reachable at {}.",
+             that its pm has protocol version {needed} or later, and that it is reachable at {}.",
             member.api
         )];
     }
@@ -437,16 +446,16 @@ mod tests {
             disk_available: None,
             certificate_expires: None,
             release: None,
-            known_protocol: Some(ProtocolVersion::FIRST),
+            known_protocol: Some(ProtocolVersion::PREVIOUS),
             clock_ahead_ms: None,
             cannot_reach: None,
         };
 
-        let problems = |active| problems_of_member(&member, active, Timestamp(0));
+        let problems = |needed| problems_of_member(&member, needed, Timestamp(0));
 
         let no_answer = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
-        assert_eq!(problems(ProtocolVersion::FIRST), [no_answer]);
-        let [problem] = &problems(ProtocolVersion(2))[..] else {
+        assert_eq!(problems(ProtocolVersion::PREVIOUS), [no_answer]);
+        let [problem] = &problems(ProtocolVersion::CURRENT)[..] else {
             panic!("one thing is wrong");
         };
         assert!(problem.contains("install the new pm there"), "{problem}");

@@ -167,7 +167,7 @@ mod tests {
             term: 3,
             committed: Generation(9),
             applied: Generation(9),
-            protocol: ProtocolVersion::FIRST,
+            protocol: ProtocolVersion(7),
             members: vec![MemberView {
                 node: NodeId(1),
                 name: "one".to_owned(),
@@ -179,7 +179,7 @@ mod tests {
                 disk_available: Some(5 << 30),
                 certificate_expires: None,
                 release: Some("0.1.0".to_owned()),
-                known_protocol: Some(ProtocolVersion::FIRST),
+                known_protocol: Some(ProtocolVersion(7)),
                 clock_ahead_ms: Some(0),
                 cannot_reach: Some(vec![NodeId(4), NodeId(5)]),
             }],
@@ -193,19 +193,19 @@ mod tests {
         assert!(text.contains("leader     node 1, term 3"), "{text}");
         assert!(text.contains("all but 4, 5"), "{text}");
         assert!(text.contains("5 GiB"), "{text}");
-        assert!(text.contains("protocol   1\n"), "{text}");
-        assert!(text.contains("1 (0.1.0)"), "{text}");
+        assert!(text.contains("protocol   7\n"), "{text}");
+        assert!(text.contains("7 (0.1.0)"), "{text}");
         assert!(text.ends_with("All is well.\n"), "{text}");
 
         let upgraded = MemberView {
             node: NodeId(2),
-            known_protocol: Some(ProtocolVersion(2)),
+            known_protocol: Some(ProtocolVersion(8)),
             is_leader: false,
             ..status.members[0].clone()
         };
         status.members.push(upgraded);
         let text = human(&status);
-        let protocol_line = "protocol   1, until every pacemaker supports 2: waiting for node 1\n";
+        let protocol_line = "protocol   7, until every pacemaker supports 8: waiting for node 1\n";
         assert!(text.contains(protocol_line), "{text}");
 
         let advised = ClusterStatus { advice: vec!["node 2 lacks redis".to_owned()], ..status.clone() };

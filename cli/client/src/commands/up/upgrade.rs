@@ -1,6 +1,6 @@
 //! `pm cluster upgrade`: installs this release on every machine, one at a time, and checks the cluster after each.
 
-use common::api::network;
+use common::api::{NodeEntry, ProblemCode, network, nodes};
 use common::id::NodeId;
 use common::launch::quoted;
 use common::protocol::ProtocolVersion;
@@ -15,11 +15,14 @@ use crate::commands::cluster::UpgradeArguments;
 use crate::commands::machine::{PREVIOUS, Step};
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, code};
 
 const ACTION: &str = "upgrade the cluster";
 
 pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -> CommandResult {
+    let entries = connection.get(&nodes::LIST, (), ACTION).await?;
+    check_no_old_node(&entries)?;
+
     let before = ClusterHealth::read(connection, ACTION).await?;
     let rolling = RollingChange {
         connection,
@@ -30,6 +33,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     };
     let expected = healthy_before_earlier_attempt(connection)?.unwrap_or_else(|| before.instances());
     rolling.check_healthy(&expected)?;
+    check_all_have_reported(&entries)?;
 
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
     let mut servers = rolling.connect(&uploader, &before.nodes, &arguments.machines).await?;
@@ -69,6 +73,46 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
             format!("Every machine runs pm {new_version} now, and everything that was healthy is healthy again.")
         }
     })
+}
+
+/// Refuses a cluster with nodes that upgraded pacemakers would refuse, and then take for dead.
+fn check_no_old_node(entries: &[NodeEntry]) -> CommandResult {
+    let mut old_nodes = Vec::new();
+    for entry in entries {
+        if let Some(protocol) = entry.protocol
+            && protocol.is_too_old()
+        {
+            old_nodes.push(format!("{} has protocol version {protocol}", describe_node(entry)));
+        }
+    }
+    if old_nodes.is_empty() {
+        return Ok(());
+    }
+
+    let reason = format!(
+        "{}, but this pm works only with version {} or later; nothing was changed",
+        old_nodes.join(", "),
+        ProtocolVersion::PREVIOUS
+    );
+    Err(CommandError::new(ProblemCode::ProtocolTooOld.as_str(), ACTION, reason)
+        .next("install the new pm there by hand, run `systemctl restart paasmaker`, and then run this command again"))
+}
+
+/// Refuses a cluster with nodes whose protocol version is unknown, because they may be too old.
+fn check_all_have_reported(entries: &[NodeEntry]) -> CommandResult {
+    let silent_nodes: Vec<String> =
+        entries.iter().filter(|entry| entry.protocol.is_none()).map(describe_node).collect();
+    if silent_nodes.is_empty() {
+        return Ok(());
+    }
+
+    let reason = format!("the leader has no report from {}; nothing was changed", silent_nodes.join(", "));
+    Err(CommandError::new(code::PROBLEMS, ACTION, reason)
+        .next("start the agent there, or remove the node with `pm node remove`, and then run this command again"))
+}
+
+fn describe_node(entry: &NodeEntry) -> String {
+    format!("node {} ({})", entry.node.id, entry.node.description.name)
 }
 
 /// The instances that were healthy before an unfinished attempt with this program. Instances that the attempt broke

@@ -86,7 +86,7 @@ async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted(
     let link = peers.link(MEMBER, &address_of(&listener), Lane::Quick);
     let mut connection = accept(&listener, "old").await;
     link.wait_connected(Instant::now() + TIMEOUT).await.unwrap();
-    assert_eq!(link.hello().unwrap().protocol, ProtocolVersion::FIRST);
+    assert_eq!(link.hello().unwrap().protocol, ProtocolVersion::PREVIOUS);
 
     let replica = &peers.credentials().replica;
     let adoption = Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT });
@@ -99,8 +99,20 @@ async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted(
     assert!(ended.is_ok(), "the connection stays open");
     let _again = accept(&listener, "old").await;
     let refused = link.wait_connected(Instant::now() + TIMEOUT).await.unwrap_err().to_string();
-    assert!(refused.contains("its pm has protocol version 1"), "{refused}");
-    assert_eq!(link.protocol(), Some(ProtocolVersion::FIRST));
+    assert!(refused.contains(&format!("its pm has protocol version {}", ProtocolVersion::PREVIOUS)), "{refused}");
+    assert_eq!(link.protocol(), Some(ProtocolVersion::PREVIOUS));
+}
+
+#[tokio::test]
+async fn peer_before_the_previous_release_is_refused_whichever_version_is_in_force() {
+    let listener = listen().await;
+    let peers = peers();
+    let link = peers.link(MEMBER, &address_of(&listener), Lane::Quick);
+
+    let _connection = accept_with_protocol(&listener, "old", ProtocolVersion(6)).await;
+
+    let refused = link.wait_connected(Instant::now() + TIMEOUT).await.unwrap_err().to_string();
+    assert!(refused.contains("its pm has protocol version 6"), "{refused}");
 }
 
 fn peers() -> Peers {
@@ -126,6 +138,10 @@ fn address_of(listener: &TcpListener) -> PeerAddress {
 
 /// Accepts a connection and answers its handshake, but nothing after it.
 async fn accept(listener: &TcpListener, incarnation: &str) -> TcpStream {
+    accept_with_protocol(listener, incarnation, ProtocolVersion::PREVIOUS).await
+}
+
+async fn accept_with_protocol(listener: &TcpListener, incarnation: &str, protocol: ProtocolVersion) -> TcpStream {
     let (mut stream, _) = timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -134,10 +150,11 @@ async fn accept(listener: &TcpListener, incarnation: &str) -> TcpStream {
 
     let answer = format!(
         "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: {}\r\n{}: {MEMBER}\r\n\
-         {}: {incarnation}\r\n\r\n",
+         {}: {incarnation}\r\n{}: {protocol}\r\n\r\n",
         crate::peer::PROTOCOL,
         headers::MEMBER,
         headers::INCARNATION,
+        headers::PROTOCOL_HEADER,
     );
     stream.write_all(answer.as_bytes()).await.unwrap();
     stream
