@@ -429,6 +429,10 @@ pub struct HeartReport {
     /// The instances that were recently killed at the end of their grace period, including removed instances.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
+    /// The instances whose supervisor has an older protocol version than the heart, because they have run since before
+    /// an upgrade.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub older_supervisors: BTreeSet<InstanceId>,
     /// The status of each log drain on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub log_drains: BTreeMap<LogDrainId, LogDrainStatus>,

@@ -88,8 +88,13 @@ mod tests {
     fn process_records_inside_application_code_are_ignored() {
         let heart = tempfile::tempdir().unwrap();
         let identity = ProcessIdentity::of(std::process::id()).unwrap();
-        let record =
-            ProcessRecord { shim: identity.clone(), application: identity, output_pipe: 0, watches_data_lease: false };
+        let record = ProcessRecord {
+            shim: identity.clone(),
+            application: identity,
+            output_pipe: 0,
+            watches_data_lease: false,
+            protocol: None,
+        };
         let write_record = |path: &str| {
             let directory = heart.path().join(path);
             fs::create_dir_all(&directory).unwrap();

@@ -19,6 +19,9 @@ pub struct Outdated {
     pub reason: String,
     /// The command that updates it, from any folder.
     pub command: String,
+    /// For the kind `system`, the shell script that `command` runs as root on the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script: Option<String>,
 }
 
 /// The kinds of updates, in the order of the list.
@@ -35,4 +38,6 @@ pub enum OutdatedKind {
     Recipe,
     /// A language or package manager of an application.
     Toolchain,
+    /// An application or a managed server that still runs under the supervisor of an older `pm`.
+    Supervisor,
 }

@@ -103,6 +103,8 @@ pub struct AutomaticTakeover {
     pub is_fenced: bool,
     /// The reason why the application's data would wait for a person if its machine were lost now.
     pub obstacle: Option<String>,
+    /// The command that replaces the service's processes, if they cannot be fenced off. Waiting does not help then.
+    pub remedy: Option<String>,
 }
 
 impl StandbyView {

@@ -1,4 +1,4 @@
-//! Upgrading a managed PostgreSQL to a newer major version.
+//! Upgrading a managed PostgreSQL to another version, and restarting a managed server.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,15 @@ pub const DELETE_OLD_DATA: Endpoint<(ApplicationId, ServiceName), NoQuery, (), (
     "delete the old data of the service",
     "Delete the data that upgrades of a managed PostgreSQL have replaced",
 )
+.role(UserRole::Operator);
+
+/// Restart the managed server of a service.
+pub const RESTART_SERVER: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/restart",
+    "restart the service",
+    "Restart a managed server on its node; a PostgreSQL with a standby switches over instead of being unavailable",
+)
+.success_status(202)
 .role(UserRole::Operator);
 
 /// A request to upgrade a managed server.

@@ -223,6 +223,7 @@ features! {
         Rehearsals: "rehearsals on a copy of production",
     ],
     8 => [
+        ServerRestarts: "restarting a managed server",
     ],
 }
 

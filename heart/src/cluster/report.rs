@@ -129,6 +129,7 @@ impl Reporter {
                     commands: self.commands.borrow().clone(),
                     stop_deadlines: snapshot.stop_deadlines,
                     deadline_kills: snapshot.deadline_kills,
+                    older_supervisors: snapshot.older_supervisors,
                     load: load::read(self.context.directories.root()),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing_programs.borrow().clone(),

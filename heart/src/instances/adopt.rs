@@ -495,6 +495,7 @@ mod tests {
             application: identity.clone(),
             output_pipe: 0,
             watches_data_lease: false,
+            protocol: None,
         };
         let text = serde_json::to_vec(&process).unwrap();
         fs::write(directory.run().join("process.json"), text).unwrap();

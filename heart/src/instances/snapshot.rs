@@ -1,6 +1,6 @@
 //! What runs on this node, as shown to pacemakers, users and metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{Assignment, BuildReport, DeadlineKill, InstanceReport, Usage};
 use common::id::{Generation, InstanceId};
@@ -9,6 +9,7 @@ use common::time::{Span, Timestamp};
 
 use super::local::{Condition, Local, LocalInstance, StopReason, Work};
 use crate::process::kind::ProcessKind;
+use crate::process::shim::ProcessRecord;
 
 /// The state that the main loop publishes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +23,7 @@ pub(crate) struct Snapshot {
     pub(crate) builds: Vec<BuildReport>,
     pub(crate) stop_deadlines: BTreeMap<InstanceId, Timestamp>,
     pub(crate) deadline_kills: BTreeMap<InstanceId, DeadlineKill>,
+    pub(crate) older_supervisors: BTreeSet<InstanceId>,
 }
 
 impl Snapshot {
@@ -58,6 +60,12 @@ impl Snapshot {
                 .filter_map(|(id, instance)| Some((*id, instance.stop_deadline?)))
                 .collect(),
             deadline_kills: local.deadline_kills.clone(),
+            older_supervisors: local
+                .instances
+                .iter()
+                .filter(|(_, instance)| instance.condition.process().is_some_and(ProcessRecord::has_older_shim))
+                .map(|(id, _)| *id)
+                .collect(),
         }
     }
 }

@@ -295,6 +295,7 @@ fn a_reused_pid_is_neither_adopted_nor_signalled() {
         application: identity.clone(),
         output_pipe: 0,
         watches_data_lease: false,
+        protocol: None,
     };
     fs::write(run.records().join("process.json"), serde_json::to_vec(&record).unwrap()).unwrap();
 

@@ -24,6 +24,7 @@ pub(crate) mod servers;
 mod settings;
 mod slowness;
 mod storage;
+mod supervisors;
 mod upgrades;
 pub(crate) mod writer;
 

@@ -94,6 +94,7 @@ commands! {
     data::start_empty { StartEmpty }
     data::takeover { TakeOver, TakeOverTogether }
     data::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
+    data::upgrades::restart { RestartServer }
     data::upgrades::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
     definition::define { Define }
     definition::stopping { SetStopped }

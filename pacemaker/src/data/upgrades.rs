@@ -1,4 +1,4 @@
-//! Upgrades of managed servers: the leader carries out their steps, and deletes the old data after a week.
+//! Upgrades and restarts of managed servers: the leader carries out their steps, and deletes old data after a week.
 //!
 //! The work is done by tasks in the server's own sandbox (`heart::runtimes::server`, module `upgrade`). Each task can
 //! be repeated, so that the next leader can take over.
@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use common::id::ApplicationId;
+use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordOldDataDeleted, RecordUpgrade};
 use pacemaker_core::data::upgrades::{UpgradeOutcome, has_order, rolling, upgrade_of};
@@ -178,6 +178,11 @@ impl BackupRunner {
                 replica.wait_for(|state| rolling::standby_node(state, server).is_none().then_some(())).await;
                 Ok(UpgradeOutcome::Failed("its standby was removed".to_owned()))
             }
+            UpgradeStep::Switch if upgrade.is_restart => {
+                self.await_stopped(server, Some(upgrade.node)).await?;
+                Ok(UpgradeOutcome::Done)
+            }
+            UpgradeStep::Start if upgrade.is_restart => self.await_restarted(server, upgrade.node).await,
             UpgradeStep::Switch => {
                 self.await_stopped(server, Some(upgrade.node)).await?;
                 let (task, number) = match upgrade.undoes {
@@ -193,6 +198,19 @@ impl BackupRunner {
                 let context = self.context.clone();
                 let version = services::version(serves.application, &serves.service, &context).await?;
                 Ok(UpgradeOutcome::Serving(parse_major_version(&version)?))
+            }
+        }
+    }
+
+    /// Waits until a restarted server responds. Gives up if its machine is down, so that a standby can take over.
+    async fn await_restarted(&self, server: ApplicationId, node: NodeId) -> Result<UpgradeOutcome, StepError> {
+        tokio::select! {
+            arrival = self.await_arrival(server) => {
+                arrival?;
+                Ok(UpgradeOutcome::Done)
+            }
+            () = self.context.replica.wait_for(|state| state.is_silent(node).then_some(())) => {
+                Ok(UpgradeOutcome::Failed("its machine does not respond".to_owned()))
             }
         }
     }

@@ -7,8 +7,10 @@ use axum::routing::get;
 use common::api::cluster::{
     FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
 };
-use common::api::{ClusterStatus, ClusterView};
+use common::api::outdated::OutdatedKind;
+use common::api::{ClusterStatus, ClusterView, PROTOCOL_HEADER};
 use common::id::{HostPattern, NodeId};
+use common::protocol::{Feature, ProtocolVersion};
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::lookups::missing_software::{advice_on_software, problems_of_software};
@@ -97,7 +99,7 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
     Ok(ProtocolView { protocol })
 }
 
-async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
+async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
     let mut status = api
         .members
         .status()
@@ -124,6 +126,12 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         }
 
         status.outdated = outdated::outdated(state, &reports, api.replica.now());
+        // Upgrade from format 7: its `pm` cannot read a status with this kind.
+        if let Some(header) = call.headers.get(PROTOCOL_HEADER)
+            && !ProtocolVersion::from_header(header.to_str().ok()).supports(Feature::ServerRestarts)
+        {
+            status.outdated.retain(|row| row.kind != OutdatedKind::Supervisor);
+        }
         status.advice = advice_on_software(state);
         status.advice.extend(advice_on_proxies(state, &reports));
         // `pm dev` has no authority, so it cannot have a passphrase.

@@ -18,6 +18,7 @@ pub(crate) mod orders;
 mod read_only;
 mod recover;
 mod replace;
+mod restart;
 mod restore;
 pub(crate) mod resume;
 mod set;
@@ -120,6 +121,10 @@ pub(crate) enum ServiceVerb {
     Takeover(takeover::TakeoverArguments),
     /// Let a database or files on this machine serve although the standby and the pacemakers are gone.
     ForcePrimary(ServerArguments),
+    /// Restart a managed server, which closes its connections and keeps its data.
+    ///
+    /// A PostgreSQL with a standby switches over, and only pauses for a second.
+    Restart(ServiceTarget),
     /// Update a managed PostgreSQL to its newest minor release, or upgrade it to another major version.
     ///
     /// A new major version is tried on a copy, while the service is down. The old data is kept for a week.
@@ -202,6 +207,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Detach(arguments) => change::detach(connection, arguments).await,
         ServiceVerb::Delete(arguments) => change::delete(connection, arguments).await,
         ServiceVerb::Move(arguments) => moving::run(connection, arguments).await,
+        ServiceVerb::Restart(target) => restart::run(connection, target).await,
         ServiceVerb::Upgrade(arguments) => upgrade::run(connection, arguments).await,
         ServiceVerb::Store(arguments) => store::run(connection, arguments).await,
         ServiceVerb::Rotate(target) => change::rotate(connection, target).await,

@@ -295,7 +295,13 @@ mod tests {
         let supervision = Supervision {
             instance: InstanceId(1),
             run: 1,
-            process: ProcessRecord { application: shim.clone(), shim, output_pipe: 0, watches_data_lease: false },
+            process: ProcessRecord {
+                application: shim.clone(),
+                shim,
+                output_pipe: 0,
+                watches_data_lease: false,
+                protocol: None,
+            },
             port: Some(at.port()),
             check: Some(StartCheck::Listens {
                 watches_other_ports: false,

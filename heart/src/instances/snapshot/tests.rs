@@ -1,6 +1,7 @@
 //! Tests of the reported state of an instance in each condition.
 
 use common::instance::{Failure, FailureCode};
+use common::protocol::ProtocolVersion;
 
 use super::*;
 use crate::failure::failure;
@@ -121,4 +122,18 @@ fn snapshot_lists_everything_on_the_node() {
     let states: Vec<_> = snapshot.instances.iter().map(|report| (report.id.0, report.state)).collect();
     assert_eq!(states, [(1, InstanceState::Allocated), (2, InstanceState::Stopped)]);
     assert_eq!(snapshot.assignment, Generation(1));
+}
+
+#[test]
+fn only_running_processes_of_an_older_or_unknown_protocol_have_an_older_supervisor() {
+    let mut local = Local::default();
+    for (id, protocol) in [(1, None), (2, Some(ProtocolVersion::PREVIOUS)), (3, Some(ProtocolVersion::CURRENT))] {
+        let process = ProcessRecord { protocol, ..samples::process(7) };
+        local.instances.insert(InstanceId(id), in_condition(Condition::Running { process, since: Moment(0) }));
+    }
+    local.instances.insert(InstanceId(4), in_condition(Condition::Idle));
+
+    let snapshot = Snapshot::of(None, &local);
+
+    assert_eq!(snapshot.older_supervisors, [InstanceId(1), InstanceId(2)].into());
 }

@@ -13,6 +13,7 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
 use common::application::image::container::{VALUE_PREFIX, fill_argument};
+use common::protocol::ProtocolVersion;
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
 use rustix::pipe::{PipeFlags, pipe_with};
@@ -185,8 +186,9 @@ fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) ->
     }
 
     let watches_data_lease = specification.data_lease().is_some();
+    let protocol = Some(ProtocolVersion::CURRENT);
     match ProcessIdentity::of(child.as_raw_nonzero().get().unsigned_abs()) {
-        Ok(application) => Ok((ProcessRecord { shim, application, output_pipe, watches_data_lease }, output)),
+        Ok(application) => Ok((ProcessRecord { shim, application, output_pipe, watches_data_lease, protocol }, output)),
         Err(error) => kill_and_fail(error),
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
 
+use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use host::remove_file_if_present;
 use serde::de::DeserializeOwned;
@@ -33,6 +34,9 @@ pub struct ProcessRecord {
     /// True if the shim ends the run when the lease of the application's data expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub watches_data_lease: bool,
+    /// The shim's protocol version. Shims before version 8 did not record it, and can outlive any number of upgrades.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<ProtocolVersion>,
 }
 
 /// The result of a start: a shim's response to its spawner.
@@ -102,6 +106,11 @@ pub enum Ending {
 }
 
 impl ProcessRecord {
+    /// True if the shim has an older protocol version than this program.
+    pub(crate) fn has_older_shim(&self) -> bool {
+        self.protocol.is_none_or(|protocol| protocol < ProtocolVersion::CURRENT)
+    }
+
     /// Reads the record of a run; `None` if the application has not been executed.
     ///
     /// # Errors

@@ -331,13 +331,14 @@ mod soak {
 }
 
 #[tokio::test]
-async fn minor_update_restarts_both_servers_and_loses_no_write() -> Result<()> {
+async fn minor_update_and_restart_replace_both_servers_and_lose_no_write() -> Result<()> {
     let shop = Shop::start(true).await?;
+    let update: &[&str] = &["service", "upgrade", "shop", "db", "--yes"];
 
-    for _ in 0..2 {
+    for arguments in [update, &["service", "restart", "shop", "db"], update] {
         let (primary, standby) = shop.synced_pair().await?;
         let before = shop.cluster.instances("db.shop").await?;
-        shop.pm(&["service", "upgrade", "shop", "db", "--yes"]).await?;
+        shop.pm(arguments).await?;
         shop.wait_for_new_writes().await?;
 
         let after = shop.cluster.instances("db.shop").await?;

@@ -4,6 +4,7 @@
 //! with the node's programs:  Check ─► BackUp ──────────┬─► Switch ─► Start ─► the old data is kept for a week
 //! with a toolchain:          BackUp ─► Fetch ─► Check ─┘   (or it ends here, if the major version stays)
 //! with a standby:            BackUp ─► Fetch ─► Roll        (only minor updates: read `rolling`)
+//! only a restart:            Switch ─► Start, or Fetch ─► Roll with a standby (read `restart`)
 //! ```
 //! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during
 //! a move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
@@ -11,12 +12,13 @@
 
 mod fetch;
 pub mod old_data;
+pub mod restart;
 pub mod rolling;
 
 use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::server;
+use common::manifest::service::{Server, server};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +93,6 @@ impl LogCommand for UpgradeServer {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let requested_by = change.author.clone();
         let service = &self.service;
         let server = find_upgradable_server(change.state, self.application, service, Some(self))?;
 
@@ -103,41 +104,20 @@ impl LogCommand for UpgradeServer {
             let reason = format!("`{service}` has no data to go back to: it is only kept for a week after an upgrade");
             return Err(RejectionCode::Invalid.with(reason));
         }
-        let Some(node) = server.data_node.filter(|node| !change.state.is_silent(*node)) else {
-            let reason = format!("the machine of `{}` does not respond", server.name);
-            return Err(RejectionCode::NotOffered.with(reason));
-        };
 
-        let is_rolling = server.wanted_standby().is_some();
         let fetches = if self.undo { None } else { servers::upgrade_target(server, self.to) };
-        let last_order = server.backups.values().map(|backups| backups.orders).max();
-        let mut upgrade = Upgrade {
-            // A cluster that was recovered from an older copy must not reuse the number of old data.
-            order: last_order.unwrap_or_default().saturating_add(1).max(now.0),
-            node,
-            step: UpgradeStep::Check,
-            undoes,
-            fetches,
-            is_rolling,
-            versions: MajorVersions::default(),
-            last_backup: 0,
-            failure: None,
-            requested_by,
-        };
+        let mut upgrade = Upgrade { undoes, fetches, ..draft_upgrade(change, server)? };
 
         let id = server.id;
         let serves = ServiceReference { application: self.application, service: service.clone() };
-        if is_rolling {
+        if upgrade.is_rolling {
             back_up_first(change, &serves, &mut upgrade).map_err(|reason| RejectionCode::Busy.with(reason))?;
         } else if let Some(major) = fetches {
             fetch::prepare_fetch(change, &serves, major, &mut upgrade)?;
         }
 
-        if let Some(server) = change.application(id)
-            && let Some(backups) = directory_backups(server)
-        {
-            backups.orders = upgrade.order;
-            server.upgrade = Some(Box::new(upgrade));
+        if let Some(server) = change.application(id) {
+            begin_upgrade(server, upgrade);
         }
         Ok(Outcome::Done)
     }
@@ -211,6 +191,37 @@ impl LogCommand for RecordUpgrade {
     }
 }
 
+/// The record of a new upgrade to the programs of the server's node. Refuses a server whose machine is down.
+fn draft_upgrade(change: &Transition<'_>, server: &Application) -> Result<Upgrade, Rejection> {
+    let Some(node) = server.data_node.filter(|node| !change.state.is_silent(*node)) else {
+        let reason = format!("the machine of `{}` does not respond", server.name);
+        return Err(RejectionCode::NotOffered.with(reason));
+    };
+
+    let last_order = server.backups.values().map(|backups| backups.orders).max();
+    Ok(Upgrade {
+        // A cluster that was recovered from an older copy must not reuse the number of old data.
+        order: last_order.unwrap_or_default().saturating_add(1).max(change.now().0),
+        node,
+        step: UpgradeStep::Check,
+        undoes: None,
+        fetches: None,
+        is_rolling: server.wanted_standby().is_some(),
+        is_restart: false,
+        versions: MajorVersions::default(),
+        last_backup: 0,
+        failure: None,
+        requested_by: change.author.clone(),
+    })
+}
+
+fn begin_upgrade(server: &mut Application, upgrade: Upgrade) {
+    if let Some(backups) = directory_backups(server) {
+        backups.orders = upgrade.order;
+        server.upgrade = Some(Box::new(upgrade));
+    }
+}
+
 /// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
 /// does not run.
 fn back_up_first(change: &mut Transition<'_>, serves: &ServiceReference, upgrade: &mut Upgrade) -> Result<(), String> {
@@ -242,6 +253,8 @@ fn finish_upgrade(change: &mut Transition<'_>, id: ApplicationId, upgrade: &Upgr
     if from == to {
         let failure = match outcome {
             UpgradeOutcome::Failed(reason) => Some(reason.clone()),
+            // A server that could not be stopped responds too, but has not restarted.
+            _ if upgrade.is_restart => upgrade.failure.clone(),
             UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => None,
         };
         end_upgrade(change, id, upgrade.order, failure);
@@ -348,15 +361,7 @@ fn find_upgradable_server<'a>(
     request: Option<&UpgradeServer>,
 ) -> Result<&'a Application, Rejection> {
     let owner = state.find_application(application)?;
-    owner.check_not_managed()?;
-    check_service(owner, service)?;
-
-    let kind = owner.services.iter().filter(|spec| spec.name == *service).find_map(|spec| server(spec.plugin.as_str()));
-    let (Some(kind), Some(managed)) = (kind, state.server_of(application, service)) else {
-        let reason =
-            format!("`{service}` has no managed server of its own; an offered server is upgraded by its administrator");
-        return Err(RejectionCode::Invalid.with(reason));
-    };
+    let (kind, managed) = find_server(state, owner, service)?;
 
     if service_kinds::image_server(state, application, service).is_some() {
         let reason = format!(
@@ -391,12 +396,35 @@ fn find_upgradable_server<'a>(
     }
 
     losses::check_not_lost(state, owner, service)?;
+    check_server_idle(managed, service)?;
+    Ok(managed)
+}
+
+/// The managed server of a service, with its kind.
+fn find_server<'a>(
+    state: &'a State,
+    owner: &Application,
+    service: &ServiceName,
+) -> Result<(&'static Server, &'a Application), Rejection> {
+    owner.check_not_managed()?;
+    check_service(owner, service)?;
+
+    let kind = owner.services.iter().filter(|spec| spec.name == *service).find_map(|spec| server(spec.plugin.as_str()));
+    let (Some(kind), Some(managed)) = (kind, state.server_of(owner.id, service)) else {
+        let reason = format!(
+            "`{service}` has no managed server of its own; an offered server is maintained by its administrator"
+        );
+        return Err(RejectionCode::Invalid.with(reason));
+    };
+    Ok((kind, managed))
+}
+
+fn check_server_idle(managed: &Application, service: &ServiceName) -> Result<(), Rejection> {
     check_busy(managed)?;
     server_pairs::check_standby_gone(managed)?;
     if managed.upgrade.is_some() || managed.backups.values().any(|backups| backups.wanted.is_some()) {
-        let reason = format!("`{service}` is being upgraded or moved: wait until it has finished");
+        let reason = format!("`{service}` is being upgraded, restarted or moved: wait until it has finished");
         return Err(RejectionCode::Busy.with(reason));
     }
-
-    Ok(managed)
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The state of a service's managed server, and whether any node can run it.
+//! The state of a service's managed server, how to restart it, and whether any node can run it.
 
 use std::net::IpAddr;
 
@@ -10,6 +10,7 @@ use common::protocol::Feature;
 use common::toolchain::Tool;
 
 use crate::lookups::{jobs, losses, suitable_nodes};
+use crate::records::applications::Application;
 use crate::state::State;
 
 /// The state of a managed server.
@@ -77,6 +78,16 @@ pub fn server_state(state: &State, application: ApplicationId, service: &Service
         ),
         None => format!("its server `{name}` is starting"),
     })
+}
+
+/// The command that replaces the processes of an application's current release, or of a managed server.
+pub fn restart_command(state: &State, application: &Application) -> String {
+    match &application.serves {
+        Some(serves) => {
+            format!("pm service restart {} {}", state.application_argument(serves.application), serves.service)
+        }
+        None => format!("pm restart {}", state.application_argument(application.id)),
+    }
 }
 
 /// True if some node has the programs of a server, or can fetch them.

@@ -21,6 +21,9 @@ pub struct Upgrade {
     /// True for a minor update of a server with a standby, which keeps serving.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rolling: bool,
+    /// True if the server only restarts, and keeps its programs and its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restart: bool,
     /// Known after the step `Check`.
     pub versions: MajorVersions,
     /// The number of the service's last backup before this upgrade ordered a backup.
@@ -39,7 +42,7 @@ pub enum UpgradeStep {
     Check,
     /// Wait for an ordinary backup.
     BackUp,
-    /// Stop the server, upgrade a copy of its data, check it, and swap the two.
+    /// Stop the server, upgrade a copy of its data, check it, and swap the two. A restart only stops the server.
     Switch,
     /// Wait until the server responds.
     Start,

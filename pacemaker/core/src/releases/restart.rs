@@ -17,6 +17,7 @@ use crate::applications::files::bind_added_directories;
 use crate::jobs::lifecycle::begin_job;
 use crate::jobs::sequences::switching_steps;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::managed_servers::restart_command;
 use crate::lookups::releases;
 use crate::lookups::suitable_nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal};
@@ -46,6 +47,11 @@ impl LogCommand for Restart {
     /// Repeats the current version at its present scale, and makes the repetition current.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
+        if application.serves.is_some() {
+            let command = restart_command(change.state, application);
+            let reason = format!("`{}` is the managed server of a service: run `{command}`", application.name);
+            return Err(RejectionCode::Invalid.with(reason));
+        }
         check_idle(application)?;
         let Some(version) = application.current_version() else {
             return Err(RejectionCode::VersionState.with(format!(

@@ -55,6 +55,7 @@ mod shared_directories;
 mod shutdowns;
 mod spread;
 mod standby;
+mod supervisors;
 mod switchovers;
 mod tokens;
 mod toolchains;

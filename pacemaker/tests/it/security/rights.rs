@@ -152,6 +152,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", standby::ACTIVITY.path, User(Developer)),
     ("delete", standby::END_SESSION.path, User(Developer)),
     ("post", upgrades::UPGRADE.path, User(Operator)),
+    ("post", upgrades::RESTART_SERVER.path, User(Operator)),
     ("delete", upgrades::DELETE_OLD_DATA.path, User(Operator)),
     ("post", services::ROTATE.path, User(Developer)),
     ("delete", services::REVOKE_READ_ONLY.path, User(Developer)),

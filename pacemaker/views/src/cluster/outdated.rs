@@ -1,5 +1,7 @@
 //! The list of what is out of date, made from the state and the nodes' last reports.
 
+mod supervisors;
+
 use std::collections::BTreeMap;
 
 use common::api::outdated::{Outdated, OutdatedKind};
@@ -74,6 +76,7 @@ pub fn outdated(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Out
         }
     }
 
+    rows.extend(supervisors::older_supervisors(state, reports));
     rows.sort_by_key(|row| row.kind);
     rows
 }
@@ -116,6 +119,7 @@ fn outdated_tool(state: &State, id: ApplicationId, tool: &ToolView) -> Option<Ou
         reason: format!("{tool}: {}", tool.concern()?),
         subject: state.applications().get(&id)?.name.to_string(),
         command: format!("pm deploy --update-tools {}", state.application_argument(id)),
+        script: None,
     };
 
     if let Some(command) = &tool.upgrade_command {
@@ -154,6 +158,7 @@ fn outdated_recipe(state: &State, application: &Application, now: Timestamp) -> 
         subject: application.name.to_string(),
         reason,
         command: format!("pm install {name} --update --name {target}{catalog}"),
+        script: None,
     })
 }
 
@@ -174,14 +179,15 @@ fn outdated_system(state: &State, node: &Node, system: &SystemUpdates) -> Vec<Ou
         subject: state.describe_node(node.id),
         reason,
         command,
+        script: None,
     };
 
     let mut rows = Vec::new();
     if let Some(reason) = packages_reason {
-        // The cluster does not know the user's login, and root may have no sudo. `pm` takes the script from between
-        // the single quotes, and fills in the login that it knows.
+        // The cluster does not know the user's login, and root may have no sudo. `pm` makes its own command from the
+        // script and the login that it knows.
         let command = format!(r#"ssh -t USER@{address} "\$(command -v sudo) sh -c '{update}'""#);
-        rows.push(row(OutdatedKind::System, reason, command));
+        rows.push(Outdated { script: Some(update.to_owned()), ..row(OutdatedKind::System, reason, command) });
     }
     if let Some(reason) = &system.reboot {
         rows.push(row(OutdatedKind::Reboot, reason.clone(), "pm cluster reboot".to_owned()));

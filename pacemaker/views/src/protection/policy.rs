@@ -84,6 +84,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         ssh_keys [ADD REMOVE]
         standby [SET END_SESSION]
         tokens [CREATE REVOKE]
+        upgrades [RESTART_SERVER]
         users [LIST GROUPS]
         workspaces [CREATE LIMIT]
     }),

@@ -1,6 +1,5 @@
 //! `pm cluster status`: the group of pacemakers and its problems, in words.
 
-use common::api::outdated::OutdatedKind;
 use common::api::{ClusterStatus, MemberView};
 use common::id::NodeId;
 use common::size::ByteSize;
@@ -14,12 +13,11 @@ use crate::terminal::output::{in_future, table, variant_name};
 pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let mut status = connection.cluster_status("read the cluster's status").await?;
     for row in &mut status.outdated {
-        if let (OutdatedKind::System, Some(node)) = (row.kind, row.node)
+        if let (Some(script), Some(node)) = (&row.script, row.node)
             // Without saved logins, the cluster's own command is the best guess.
             && let Ok(logins) = Logins::load()
             && let Some(login) = logins.get(&connection.url)
             && let Some(destination) = login.machines.get(&node.0)
-            && let Some(script) = row.command.split('\'').nth(1)
         {
             row.command = root_command(destination.as_deref(), script);
         }

@@ -74,10 +74,26 @@ fn problem(standby: &StandbyView) -> Option<&String> {
     standby.automatic.as_ref()?.obstacle.as_ref()
 }
 
+/// The advice for a standby that is not getting ready.
+fn next_step(standby: &StandbyView) -> String {
+    match standby.automatic.as_ref().and_then(|automatic| automatic.remedy.as_ref()) {
+        Some(command) => format!(
+            "run `{command}`, and then this command again. If the problem remains, the machine has no sandboxes: \
+             `pm node show {}` says what it lacks",
+            standby.primary
+        ),
+        None => "the cluster keeps trying, and `pm service show` has the progress".to_owned(),
+    }
+}
+
 /// Adds or removes a standby. Waits until a new standby is ready.
 pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off, automatic, manual } = arguments;
-    let action = format!("{} a standby for `{}`", if *off { "remove" } else { "add" }, target.application);
+    let action = match (off, automatic) {
+        (true, _) => format!("remove a standby for `{}`", target.application),
+        (_, true) => format!("turn on automatic takeovers for `{}`", target.application),
+        _ => format!("add a standby for `{}`", target.application),
+    };
     let ApplicationService { application, service } = find(connection, target, &action).await?;
     let name = &service.name;
 
@@ -100,8 +116,7 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
         && !is_ready(standby)
         && let Some(reason) = problem(standby).cloned()
     {
-        let next = "the cluster keeps trying, and `pm service show` has the progress";
-        return Err(CommandError::failed(action, reason).next(next));
+        return Err(CommandError::failed(action, reason).next(next_step(standby)));
     }
 
     connection.print(&json!({ "standby": standby }), |_| match &standby {
@@ -115,6 +130,7 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
 
 #[cfg(test)]
 mod tests {
+    use common::api::standby::AutomaticTakeover;
     use common::id::NodeId;
 
     use super::*;
@@ -130,6 +146,17 @@ mod tests {
             summary: String::new(),
             trouble: problem.map(str::to_owned),
         }
+    }
+
+    #[test]
+    fn processes_that_cannot_be_fenced_off_get_their_remedy_instead_of_more_waiting() {
+        let remedy = Some("pm service restart shop queue".to_owned());
+        let automatic = Some(AutomaticTakeover { is_fenced: false, obstacle: None, remedy });
+
+        let advice = next_step(&StandbyView { automatic, ..joining(None) });
+
+        assert!(advice.starts_with("run `pm service restart shop queue`"), "{advice}");
+        assert!(next_step(&joining(None)).starts_with("the cluster keeps trying"));
     }
 
     #[test]

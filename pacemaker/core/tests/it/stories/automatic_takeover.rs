@@ -192,6 +192,21 @@ fn fence_ends_if_the_primary_was_forced_or_its_heart_knows_no_fences() {
 }
 
 #[test]
+fn problem_of_processes_that_ignore_the_lease_names_the_restart() {
+    let mut fixture = Fixture::new(10);
+    let epoch = fixture.world.state.applications()[&HELLO].file_standby.fence.unwrap().epoch;
+    let mut report = FenceReport::default();
+    report.statuses.insert(HELLO, FenceStatus { epoch, lease: LeaseState::Unwatched });
+
+    let reports = FenceReports::from([(PRIMARY, report)]);
+    let command = next_command(&fixture.world.state, HELLO, &reports, fixture.world.now).unwrap();
+    fixture.world.apply(&command).unwrap();
+
+    let problems = problems_of_file_standbys(&fixture.world.state, fixture.world.now);
+    assert!(problems[0].ends_with("before an upgrade. Run `pm restart hello`."), "{problems:?}");
+}
+
+#[test]
 fn standby_that_is_manual_again_neither_stops_its_primary_nor_takes_over() {
     let mut fixture = Fixture::new(6);
     fixture.set_automatic(false);

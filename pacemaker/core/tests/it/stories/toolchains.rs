@@ -100,8 +100,7 @@ fn everything_outdated_is_listed_with_its_command() {
     assert_eq!(rows.len(), 3);
     assert_eq!(rows[0].reason, "2 packages have security updates");
     assert!(rows[0].command.starts_with("ssh -t USER@"), "{}", rows[0].command);
-    let script = rows[0].command.split('\'').nth(1);
-    assert_eq!(script, Some("apt-get update; apt-get upgrade --with-new-pkgs"), "`pm` reads the script this way");
+    assert_eq!(rows[0].script.as_deref(), Some("apt-get update; apt-get upgrade --with-new-pkgs"));
     assert_eq!(rows[1].command, "pm cluster reboot");
     assert_eq!(rows[2].command, "pm deploy --update-tools shop");
 }

@@ -4,7 +4,7 @@ use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::time::Span;
 use common::toolchain::{Tool, ToolView};
-use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
+use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, RestartServer, UpgradeServer};
 use pacemaker_core::data::upgrades::{UpgradeOutcome, upgrade_of};
 use pacemaker_core::protection::marks::plan_mark;
 use pacemaker_core::records::applications::Application;
@@ -25,6 +25,10 @@ pub(super) fn upgrade(undo: bool) -> Command {
     Command::UpgradeServer(UpgradeServer { application: SHOP, service: name(), undo, to: None })
 }
 
+pub(super) fn restart() -> Command {
+    Command::RestartServer(RestartServer { application: SHOP, service: name() })
+}
+
 fn step(world: &World, outcome: UpgradeOutcome) -> Command {
     let (_, upgrade) = upgrade_of(&world.state, SERVER).unwrap();
     Command::RecordUpgrade(RecordUpgrade { server: SERVER, order: upgrade.order, step: upgrade.step, outcome })
@@ -43,11 +47,17 @@ pub(super) fn failure(world: &World) -> Option<String> {
     orders.ended.clone()?.failure
 }
 
-/// A cluster in which an upgrade waits for its backup.
-fn backing_up() -> World {
+/// A cluster in which an application runs with its managed server.
+pub(super) fn running_shop() -> World {
     let (mut world, spec) = shop(1, POSTGRES);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
+    world
+}
+
+/// A cluster in which an upgrade waits for its backup.
+fn backing_up() -> World {
+    let mut world = running_shop();
     world.apply(&upgrade(false)).unwrap();
     let versions = MajorVersions { from: 15, to: 17 };
     apply_step(&mut world, UpgradeOutcome::Possible(versions));

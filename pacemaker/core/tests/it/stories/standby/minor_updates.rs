@@ -16,7 +16,7 @@ use pacemaker_views::instances::assignment;
 
 use super::{Fixture, SERVER};
 use crate::stories::lost_data::{lead_for, record_outcome};
-use crate::stories::upgrades::{apply_step, failure, server, upgrade};
+use crate::stories::upgrades::{apply_step, failure, restart, server, upgrade};
 
 impl Fixture {
     /// Requests an update, and completes its backup and its release.
@@ -85,6 +85,28 @@ fn standby_is_updated_first_although_the_leader_changes_at_each_step() {
         assert_eq!(fixture.running_on(standby).subject, new.subject);
         assert_eq!(server(&fixture.world).current, Some(VersionNumber(release)));
     }
+}
+
+#[test]
+fn restart_replaces_both_servers_and_stops_only_standbys() {
+    let (mut fixture, standby) = Fixture::paired();
+    let nodes = [fixture.primary, standby];
+    let before = nodes.map(|node| fixture.running_on(node).id);
+
+    fixture.world.apply(&restart()).unwrap();
+    lead_for(&mut fixture.world, 5_000);
+    apply_step(&mut fixture.world, UpgradeOutcome::Done);
+    assert_eq!(fixture.streaming_round(ServerStage::InSync), Some(ReplicationStep::UpdateStandby));
+    assert_eq!(fixture.catch_up(), Some(ReplicationStep::HoldClients));
+    assert!(matches!(fixture.streaming_round(ServerStage::InSync), Some(ReplicationStep::Promote(_))));
+    assert_eq!(fixture.running_on(nodes[0]).id, before[0]);
+    assert_eq!(fixture.streaming_round(ServerStage::Serving), Some(ReplicationStep::ReleaseClients));
+    assert_eq!(fixture.catch_up(), Some(ReplicationStep::UpdateStandby));
+    assert_eq!(fixture.catch_up(), Some(ReplicationStep::EndUpdate(None)));
+    lead_for(&mut fixture.world, 10_000);
+
+    assert!(nodes.iter().all(|node| !before.contains(&fixture.running_on(*node).id)));
+    assert_eq!(failure(&fixture.world), None);
 }
 
 #[test]

@@ -5,8 +5,9 @@ use common::id::{ApplicationId, NodeId, ServiceName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::limits::STANDBY_AGE_MAX;
-use pacemaker_core::lookups::automatic_takeovers::{self, ObstacleCause, current_fence};
+use pacemaker_core::lookups::automatic_takeovers::{self, ObstacleCause, TakeoverObstacle, current_fence};
 use pacemaker_core::lookups::data_owners;
+use pacemaker_core::lookups::managed_servers::restart_command;
 use pacemaker_core::lookups::takeovers::{self, check_takeover, takeover_advice, takeover_command};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::replication::FencePhase;
@@ -70,8 +71,28 @@ fn automatic_takeover(state: &State, owner: &Application) -> Option<AutomaticTak
 
     let is_fenced = current_fence(owner)
         .is_some_and(|fence| matches!(fence.phase, FencePhase::Armed | FencePhase::Revoked | FencePhase::Expired));
-    let obstacle = automatic_takeovers::obstacle(state, owner, Timestamp::default());
-    Some(AutomaticTakeover { is_fenced, obstacle: obstacle.as_ref().map(ToString::to_string) })
+    let remedy = fence_remedy(state, owner);
+    let obstacle = match data_owners::service_with_files(state, owner.id) {
+        // The obstacle of another service may come first, but would not explain the remedy.
+        Some((_, service)) if remedy.is_some() => {
+            Some(TakeoverObstacle { service: service.clone(), cause: ObstacleCause::Unwatched })
+        }
+        _ => automatic_takeovers::obstacle(state, owner, Timestamp::default()),
+    };
+    Some(AutomaticTakeover { is_fenced, obstacle: obstacle.as_ref().map(ToString::to_string), remedy })
+}
+
+/// The command that replaces the processes with an application's files, if they cannot be fenced off.
+fn fence_remedy(state: &State, owner: &Application) -> Option<String> {
+    if current_fence(owner)?.phase != FencePhase::Unwatched {
+        return None;
+    }
+
+    // A release that is older than sandboxes gets none from a restart.
+    if owner.current_version().is_some_and(|version| !version.has_sandbox) {
+        return Some(format!("pm deploy --rebuild {}", state.application_argument(owner.id)));
+    }
+    Some(restart_command(state, owner))
 }
 
 /// The age of each complete copy, with the service that users know it by.
@@ -163,10 +184,17 @@ pub(crate) fn file_standby_problem(state: &State, owner: &Application, now: Time
         Some(age) if age > STANDBY_AGE_MAX => format!("is {} old", age.rounded()),
         None if record.trouble.is_some() => "has no copy".to_owned(),
         _ => {
+            let automatic = automatic_takeover(state, owner)?;
             // The other obstacles pass by themselves, or are the problem of another standby.
-            let obstacle = obstacle
-                .filter(|obstacle| matches!(obstacle.cause, ObstacleCause::NotAllowed | ObstacleCause::Unwatched))?;
-            let text = format!("The standby of {name} cannot take over by itself, because {obstacle}.");
+            let is_lasting = obstacle
+                .is_some_and(|obstacle| matches!(obstacle.cause, ObstacleCause::NotAllowed | ObstacleCause::Unwatched));
+            if !is_lasting {
+                return None;
+            }
+
+            let reason = automatic.obstacle?;
+            let advice = automatic.remedy.map(|command| format!(" Run `{command}`.")).unwrap_or_default();
+            let text = format!("The standby of {name} cannot take over by itself, because {reason}.{advice}");
             return Some(StandbyProblem { cause: "standby", summary: "cannot take over by itself", text });
         }
     };
