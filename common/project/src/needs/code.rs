@@ -152,13 +152,18 @@ impl<'a> Match<'a> {
 
     /// True if this Python code runs whenever its file is loaded: it is in no function, condition or `try`.
     pub(crate) fn is_unconditional(&self) -> bool {
+        self.has_only_conditions(|_| false)
+    }
+
+    /// Like `is_unconditional`, but allows the conditions whose lines pass a test.
+    pub(crate) fn has_only_conditions(&self, is_allowed: impl Fn(&str) -> bool) -> bool {
         let branch = pattern!(r"\b(def|if|elif|else|try|except|for|with|lambda|case|or|and)\b");
         let mut depth = usize::MAX;
         let lines = self.lines_up().take(BLOCK_MAX_LINES);
         // A signature can end in a line of its own.
         for line in lines.filter(|line| !matches!(line.trim_start().chars().next(), None | Some(')'))) {
             let indent = line.len().saturating_sub(line.trim_start().len());
-            if indent < depth && branch.is_match(line) {
+            if indent < depth && branch.is_match(line) && !is_allowed(line) {
                 return false;
             }
             depth = depth.min(indent);

@@ -3,6 +3,8 @@
 //! Most projects have their hosts, paths and database in code, where no variable can change them. The build writes the
 //! wrapper (`django.py`) into the package, so the project's own files stay as they are.
 
+mod uploads;
+
 use common::launch::quoted;
 use serde_json::{Map, Value};
 
@@ -214,7 +216,7 @@ impl Settings {
     fn serve_files(&self, survey: &Survey<'_>, file: &File, media: Option<&str>, draft: &mut Draft) {
         let mut served = Map::new();
         if let Some((directory, prefix)) = media.zip(self.prefix("MEDIA_URL"))
-            && survey.code.find(pattern!(r"document_root\W+(settings\.)?MEDIA_ROOT")).is_some()
+            && uploads::may_publish(&survey.code, &prefix, draft)
         {
             served.insert(prefix, directory.into());
         }

@@ -1,7 +1,8 @@
 //! The rules of recognition that could change a running application, and the generation that introduced each rule.
 //!
 //! An application keeps the generation of its first deployment. A released generation is closed, so a new rule belongs
-//! to the newest. A warning changes no application, and needs no rule.
+//! to the newest. A warning changes no application, and needs no rule. Neither does the fix of a plan that leaks data
+//! or hides a failure, because all applications get it.
 
 use common::suggestions::{FIRST_PLAN, FOURTH_PLAN, GENERATION, PLAN, RULES, SECOND_PLAN, THIRD_PLAN};
 

@@ -15,6 +15,7 @@ mod production;
 mod results;
 mod reuse;
 mod slow_visitors;
+mod uploads;
 mod workers;
 mod workspaces;
 
