@@ -56,6 +56,32 @@ async fn a_port_that_only_the_first_start_shows_is_kept() -> Result<()> {
 }
 
 #[tokio::test]
+async fn failed_frontend_build_goes_live_only_with_its_committed_result() -> Result<()> {
+    require(&[need::NPM]);
+    let dev = DevProcess::start().await?;
+    let files = [
+        ("requirements.txt", ""),
+        ("Procfile", "web: python -m http.server $PORT --directory frontend/dist"),
+        ("frontend/package.json", r#"{"scripts": {"build": "rm -r dist; exit 1"}}"#),
+        ("frontend/dist/index.html", "committed"),
+    ];
+    let project = write(&dev, "shop", &files)?;
+
+    let refusal = dev.pm(&["deploy", &project]).await?.failure()?.stderr;
+
+    assert_has(&refusal, &["rm -r dist; exit 1"]);
+    assert_eq!(dev.application("shop").await?.current, None);
+
+    crate::sources::git(project.as_ref(), &["init", "--quiet"]).await?;
+    crate::sources::commit(project.as_ref(), "Add the built frontend").await?;
+    dev.pm(&["deploy", &project]).await?.success()?;
+
+    assert_eq!(body(&dev, "shop").await?, "committed");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_advice_for_a_failed_start_fixes_it() -> Result<()> {
     require(&[need::NPM]);
     let dev = DevProcess::start().await?;

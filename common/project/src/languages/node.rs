@@ -1,5 +1,6 @@
 //! Node.js: `package.json` determines what is installed, built and started.
 
+mod committed;
 mod packages;
 mod result;
 mod version;
@@ -333,7 +334,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// Adds the assets of a project without a script `build`: the packages for its `postinstall`, and the builds in
-/// subdirectories such as `frontend`. The results of those builds may be committed, so their failure only warns.
+/// subdirectories such as `frontend`.
 pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let nested_package =
         pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
@@ -355,7 +356,7 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     for directory in directories.take(NESTED_MAX) {
         let mut nested_draft = Draft::new(&draft.name);
         members::within(source, directory, |source| add_assets(source, &mut nested_draft));
-        draft.add_optional_build(directory, nested_draft);
+        draft.add_nested_build(directory, nested_draft, committed::committed_result(source, directory).as_deref());
     }
 }
 

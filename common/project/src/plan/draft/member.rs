@@ -10,8 +10,8 @@ use crate::plan::draft::write::with_exec;
 pub(super) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
 
 impl Draft {
-    /// Adds the tools and the build of a directory. If that fails, the rest of the build continues.
-    pub(crate) fn add_optional_build(&mut self, directory: &str, nested_draft: Self) {
+    /// Adds the tools and the build of a directory. Only a committed result can replace a build that fails.
+    pub(crate) fn add_nested_build(&mut self, directory: &str, nested_draft: Self, committed_result: Option<&str>) {
         for (name, mut tool) in nested_draft.tools {
             tool.reason = format!("{directory}/{}", tool.reason);
             self.tools.entry(name).or_insert(tool);
@@ -19,11 +19,24 @@ impl Draft {
 
         let steps: Vec<String> =
             nested_draft.prepare.iter().map(|command| format!("{{ {}\n}}", command.text)).collect();
-        if !steps.is_empty() {
-            let warning = quoted(&format!("could not build {directory}: pages may lack style sheets or scripts"));
-            let text = format!("(cd ./{} && {}) || echo {warning}", quoted(directory), steps.join(" && "));
-            self.script(text, &format!("{directory}/package.json"), "its script `build`");
+        if steps.is_empty() {
+            return;
         }
+
+        let build = format!("(cd ./{} && {})", quoted(directory), steps.join(" && "));
+        let reason = format!("{directory}/package.json");
+        let Some(result) = committed_result else {
+            self.script(build, &reason, "its script `build`");
+            return;
+        };
+
+        // Bundlers empty their directory first, so a failed build may have destroyed the committed files.
+        let path = quoted(&format!("./{result}"));
+        let save = format!("saved=$(mktemp -d)/result; [ ! -e {path} ] || cp -a {path} \"$saved\"");
+        let restore = format!("rm -rf {path}; cp -a \"$saved\" {path} || exit 1");
+        let warning = quoted(&format!("warning: could not build {directory}, so the committed {result} is used"));
+        let text = format!("{save}; {build} || {{ {restore}; echo {warning}; }}");
+        self.script(text, &reason, "its script `build`; if it fails, the committed result is used");
     }
 
     /// Adds the draft of the member in a directory.

@@ -166,7 +166,7 @@ fn javascript_in_a_subdirectory_of_a_python_project_is_built() {
         ("docs/ui/package.json", package),
     ];
 
-    check(&files, &["frontend/package.json: its script `build`", "could not build frontend", "!docs/ui"]);
+    check(&files, &["frontend/package.json: its script `build`", "!could not build", "!docs/ui"]);
 }
 
 /// D11
