@@ -58,6 +58,11 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
 
 /// Tests the bucket before it is stored: the first backup would be too late to find out that it does not work.
 async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
+    if call.body.passphrase.is_some() && api.backup_writer().is_none() {
+        let reason = "The cluster of `pm dev` takes no passphrase.";
+        return Err(Failure::conflict("no_authority", "This cluster cannot encrypt its backups.", reason));
+    }
+
     let sealer = &api.context.sealer;
     let mut bucket = call
         .body

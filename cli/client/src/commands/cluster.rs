@@ -1,7 +1,7 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
 pub mod backup;
-mod bucket;
+pub(crate) mod bucket;
 pub(crate) mod check;
 mod disk;
 mod encrypt;

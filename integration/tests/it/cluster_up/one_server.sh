@@ -28,9 +28,12 @@ one_step_protects_everything() {
     echo "$secret" | $advised --endpoint "$endpoint" >out 2>&1
     grep 'pm cluster backup --every 1d' out
     # K10
-    grep -e '--passphrase-stdin' out
+    grep 'passphrase as a second line' out
     has_problems pm cluster status
-    printf '%s\n' "$secret" 'a "long" passphrase' | $advised --endpoint "$endpoint" --passphrase-stdin >lines
+    printf '%s\n' "$secret" 'a "long" passphrase' | $advised --endpoint "$endpoint" >lines
+    grep 'New ones are encrypted' lines
+    if echo 'another passphrase' | pm cluster backup --every 1d 2>out; then false; fi
+    grep 'already has a passphrase' out
     pm cluster status | grep 'All is well'
     pm what-if lose 1 | grep 'pm up USER@HOST --restore'
     HOME=/nowhere pm cluster backup --check <lines | tee out

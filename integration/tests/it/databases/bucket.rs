@@ -105,6 +105,28 @@ pub(super) async fn keep_backups(dev: &DevProcess) -> Result<()> {
     stored.success().map(drop)
 }
 
+#[tokio::test]
+async fn development_cluster_refuses_a_passphrase_and_keeps_its_backups() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let root = dev.directory().join("buckets");
+    fs::create_dir_all(root.join("backups"))?;
+    let endpoint = format!("http://{}", serve(&root).await?);
+    let bucket = ["s3://backups/cluster", "--endpoint", &endpoint, "--access-key", ACCESS_KEY];
+    let input = format!("{SECRET}\n\na long passphrase\n");
+
+    for verb in ["cluster bucket", "cluster bucket --passphrase-stdin", "service store"] {
+        let arguments = Vec::from_iter(verb.split(' ').chain(bucket));
+        let refusal = PmOutput::with_input(&dev.config_home(), &arguments, &input).await?.failure()?.stderr;
+
+        assert!(refusal.contains("takes no passphrase") && !refusal.contains("a long"), "{refusal}");
+    }
+
+    let location = dev.pm(&["cluster", "bucket"]).await?.success()?.stdout;
+    assert!(location.contains("Pacemakers keep the backups"), "{location}");
+    dev.mark_passed();
+    Ok(())
+}
+
 mod gate {
     use super::*;
 

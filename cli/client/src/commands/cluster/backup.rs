@@ -189,6 +189,11 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     let encrypt = chosen_encryption(connection, arguments).await?;
     let needs_new_passphrase = arguments.new_passphrase || !view(connection).await?.has_passphrase;
     let should_prompt = needs_new_passphrase || arguments.encrypt;
+    if !should_prompt && Secrets::new(ACTION).has_piped_input()? {
+        return Err(CommandError::usage(ACTION, "standard input has text, but the cluster already has a passphrase")
+            .next("add `--new-passphrase` to replace it, or `< /dev/null` to keep it"));
+    }
+
     let prompt = || {
         connection.inform(if needs_new_passphrase {
             "Choose a passphrase, and keep it outside the cluster: a restore is impossible without it."

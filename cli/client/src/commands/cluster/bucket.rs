@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal as _};
 use clap::Args;
 use common::api::buckets::{Bucket, BucketRequest};
 use common::api::cluster_backups::{CREATE, ClusterBackupRequest};
-use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::Span;
 use serde::Serialize;
@@ -14,7 +13,7 @@ use super::backup::{self, RestoreLines};
 use crate::commands::login::Secrets;
 use crate::commands::service::store::{self, StoreArguments, StoreOutput};
 use crate::connection::Connection;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 
 const ACTION: &str = "back up the cluster into its bucket";
 /// The schedule of a cluster that has none yet.
@@ -25,7 +24,7 @@ const DEFAULT_BACKUP_INTERVAL: Span = Span::seconds(24 * 3_600);
 pub(crate) struct BucketArguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// Read the passphrase for the cluster's backups from standard input, on the line after the secret key.
+    /// Fail unless standard input has a passphrase on the line after the secret key.
     #[arg(long, requires = "bucket")]
     passphrase_stdin: bool,
     /// Do not encrypt the backups with the passphrase, so that anyone with access to the bucket can read them.
@@ -42,7 +41,7 @@ struct BucketOutput {
     restore_lines: Option<String>,
 }
 
-pub(super) async fn run(connection: &Connection, arguments: &BucketArguments) -> CommandResult {
+pub(crate) async fn run(connection: &Connection, arguments: &BucketArguments) -> CommandResult {
     let lines = match store::ask_bucket(&arguments.store)? {
         Some(bucket) => use_bucket(connection, arguments, bucket).await?,
         None => {
@@ -78,28 +77,28 @@ async fn use_bucket(
     bucket: Bucket,
 ) -> CommandResult<Option<RestoreLines>> {
     let view = backup::view(connection).await?;
-    // `pm dev` cannot be restored, and older clusters do not back up their services for it.
-    let status = connection.cluster_status(ACTION).await?;
-    let supports_restore = !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
-    let passphrase = if supports_restore { ask_passphrase(connection, arguments)? } else { None };
+    // `pm dev` cannot be restored, so it has no copies of its state.
+    if view.copies.is_empty() {
+        refuse_passphrase(arguments)?;
+        store::choose(connection, &arguments.store, &BucketRequest { bucket: Some(bucket), passphrase: None }).await?;
+        return Ok(None);
+    }
 
-    // Older clusters never encrypt, and would refuse these fields.
-    let supports_encryption = status.protocol.supports(Feature::EncryptedBuckets);
-    let encrypt = (supports_encryption && arguments.no_encrypt).then_some(false);
-    let encrypts = supports_encryption && !arguments.no_encrypt;
-    let bucket_passphrase = if encrypts { passphrase.clone() } else { None };
+    let passphrase = ask_passphrase(connection, arguments)?;
+    let bucket_passphrase = if arguments.no_encrypt { None } else { passphrase.clone() };
     let choice = BucketRequest { bucket: Some(bucket.clone()), passphrase: bucket_passphrase };
     store::choose(connection, &arguments.store, &choice).await?;
 
     let Some(passphrase) = passphrase else {
-        if encrypt.is_some() && view.has_passphrase {
-            connection.change(&CREATE, (), &ClusterBackupRequest { encrypt, ..Default::default() }, ACTION).await?;
+        if arguments.no_encrypt && view.has_passphrase {
+            let request = ClusterBackupRequest { encrypt: Some(false), ..Default::default() };
+            connection.change(&CREATE, (), &request, ACTION).await?;
         }
 
-        if view.every.is_none() && supports_restore && !io::stdin().is_terminal() {
+        if view.every.is_none() && !io::stdin().is_terminal() {
             connection.inform(
                 "notice: the cluster itself is not backed up, because that needs a passphrase: repeat this command \
-                 with --passphrase-stdin, or run `pm cluster backup --every 1d` in a terminal",
+                 with the passphrase as a second line, or run `pm cluster backup --every 1d` in a terminal",
             );
         } else if view.every.is_none() {
             connection.inform(
@@ -119,20 +118,35 @@ async fn use_bucket(
         passphrase: Some(passphrase.clone()),
         every: view.every.or(Some(DEFAULT_BACKUP_INTERVAL)),
         with_services: true,
-        encrypt,
+        encrypt: Some(!arguments.no_encrypt),
     };
     connection.change(&CREATE, (), &request, ACTION).await?;
-    Ok(Some(RestoreLines { bucket, cluster: status.id, passphrase: Some(passphrase) }))
+    let cluster = connection.cluster_status(ACTION).await?.id;
+    Ok(Some(RestoreLines { bucket, cluster, passphrase: Some(passphrase) }))
 }
 
 fn ask_passphrase(connection: &Connection, arguments: &BucketArguments) -> CommandResult<Option<Secret>> {
     let mut secrets = Secrets::new(ACTION);
     if io::stdin().is_terminal() {
         connection.inform(
-            "Choose a passphrase, which encrypts a new bucket and lets the cluster back itself up. \
+            "Choose a passphrase, which encrypts the backups and lets the cluster back itself up. \
              Press Enter to leave that as it is.",
         );
         return secrets.ask_new_if_any("Passphrase");
     }
-    arguments.passphrase_stdin.then(|| secrets.ask("Passphrase")).transpose()
+
+    if arguments.passphrase_stdin {
+        return secrets.ask("Passphrase").map(Some);
+    }
+    secrets.read_last_line("Passphrase")
+}
+
+/// Fails if the user gives `pm dev` a passphrase, because it would send readable backups nevertheless.
+fn refuse_passphrase(arguments: &BucketArguments) -> CommandResult {
+    let is_piped = !io::stdin().is_terminal();
+    if arguments.passphrase_stdin || (is_piped && Secrets::new(ACTION).read_last_line("Passphrase")?.is_some()) {
+        return Err(CommandError::failed(ACTION, "`pm dev` cannot encrypt its backups, so it takes no passphrase")
+            .next("give only the secret key, if anyone with access to the bucket may read the backups"));
+    }
+    Ok(())
 }

@@ -2,14 +2,18 @@
 //! arguments.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+use std::os::fd::AsFd as _;
 
 use common::secret::Secret;
 use common::settings::VALUE_MAX_BYTES;
+use nix::poll::{PollFd, PollFlags, poll};
 
 use crate::error::{CommandError, CommandResult, code};
 
 /// The longest line that is read; our own secrets have 64 characters.
 const LINE_MAX_BYTES: u64 = 4096;
+/// The longest wait for input that is not expected. CI and `ssh` leave a pipe open without ever writing to it.
+const UNEXPECTED_INPUT_WAIT_MS: u16 = 2_000;
 
 /// Prompts for secrets.
 #[derive(Debug)]
@@ -42,6 +46,36 @@ impl Secrets {
             return Err(CommandError::failed(&self.action, reason));
         }
         Ok(Secret::new(line))
+    }
+
+    /// Reads an optional secret: the rest of standard input, without empty lines.
+    pub(crate) fn read_last_line(&mut self, label: &str) -> CommandResult<Option<Secret>> {
+        let mut text = String::new();
+        let length = io::stdin()
+            .lock()
+            .take(LINE_MAX_BYTES)
+            .read_to_string(&mut text)
+            .map_err(|error| CommandError::file(&self.action, &error))?;
+
+        let line = text.trim_matches(['\r', '\n']);
+        if line.contains('\n') || length as u64 >= LINE_MAX_BYTES {
+            let reason = format!("standard input has more than one short line for `{label}`");
+            return Err(CommandError::failed(&self.action, reason));
+        }
+        Ok((!line.is_empty()).then(|| Secret::new(line.to_owned())))
+    }
+
+    /// True if text is piped in. It stays unread, because it may be the rest of the calling script.
+    pub(crate) fn has_piped_input(&self) -> CommandResult<bool> {
+        let input = io::stdin();
+        if input.is_terminal() {
+            return Ok(false);
+        }
+
+        poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], UNEXPECTED_INPUT_WAIT_MS)
+            .map_err(|error| CommandError::file(&self.action, &io::Error::from(error)))?;
+        // Devices such as `/dev/null` refuse this question, and have no text.
+        Ok(rustix::io::ioctl_fionread(&input).is_ok_and(|bytes| bytes > 0))
     }
 
     /// Reads a secret that may have several lines, such as a key: all of standard input, unless it is a terminal.

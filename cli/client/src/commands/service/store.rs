@@ -40,12 +40,6 @@ pub(crate) struct StoreArguments {
     here: bool,
 }
 
-pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> CommandResult {
-    let request = BucketRequest { bucket: ask_bucket(arguments)?, passphrase: None };
-    choose(connection, arguments, &request).await?;
-    connection.print(&show(connection).await?, describe)
-}
-
 /// The bucket that the arguments name. Asks for its secret key.
 pub(crate) fn ask_bucket(arguments: &StoreArguments) -> CommandResult<Option<Bucket>> {
     let (Some(url), Some(access_key)) = (&arguments.bucket, &arguments.access_key) else {
