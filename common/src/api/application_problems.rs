@@ -99,7 +99,7 @@ pub enum ProblemKind {
     FailedCron,
     /// The last backup of a service has failed, or the next one is overdue.
     FailedBackup,
-    /// The last scheduled proof of its recovery has failed, or the next one is overdue.
+    /// The last scheduled proof of its recovery has failed or was inconclusive, or the next one is overdue.
     UnprovenRecovery,
     /// A service has no copy on another machine or in a bucket.
     OnlyCopy,

@@ -105,7 +105,7 @@ pub enum ProofStatus {
     Failed,
     /// A scheduled proof is more than a day late.
     Overdue,
-    /// No proof has had a result yet.
+    /// No proof has had a result yet, or no page has worked in the last one.
     Unproven,
 }
 

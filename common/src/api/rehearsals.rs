@@ -92,7 +92,7 @@ pub struct Rehearsal {
     /// True if the data is older than the current release, whose release commands therefore ran first.
     pub migrates_first: bool,
     /// The time from the beginning of the restore until the current release ran. Omitted unless the rehearsal has
-    /// proven the recovery: all data had a backup, and the pages worked.
+    /// proven the recovery: all data had a backup, a page worked, and none of production's pages failed.
     pub recovery_time: Option<Span>,
     /// The duration of the new release's release commands, if they have succeeded.
     pub release_command: Option<Span>,
@@ -113,17 +113,31 @@ impl Rehearsal {
     pub fn data_time(&self) -> Option<Timestamp> {
         self.data.iter().filter_map(|service| service.at).min()
     }
+
+    /// True if it ran to its end without a failure, but is inconclusive because no page has worked.
+    pub fn lacks_working_page(&self) -> bool {
+        self.problems.iter().any(|problem| problem.kind == ProblemKind::NoWorkingPage)
+    }
+
+    /// Upgrade from format 7: uses only the kinds of problems that its programs can read.
+    pub fn downgrade_problems(&mut self) {
+        for problem in &mut self.problems {
+            if problem.kind == ProblemKind::NoWorkingPage {
+                problem.kind = ProblemKind::Interrupted;
+            }
+        }
+    }
 }
 
 /// The verdict of a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Everything that was tried has worked.
+    /// No problem was found, and a page has worked, or the command of an application without pages.
     Passed,
     /// The release, or the recovery, has a problem.
     Failed,
-    /// The rehearsal ended early, and had found no problem until then.
+    /// No problem was found, but the rehearsal ended early, or no page has worked.
     Inconclusive,
 }
 
@@ -244,4 +258,6 @@ pub enum ProblemKind {
     CommandFailed,
     /// The rehearsal ended early for a reason that says nothing about the release.
     Interrupted,
+    /// Nothing has failed, but no page has worked either, so nothing is known.
+    NoWorkingPage,
 }

@@ -106,8 +106,11 @@ pub struct ConnectRepository {
     pub polls: Option<bool>,
     /// True if a commit is deployed only after its checks have passed. If omitted, the setting is unchanged.
     pub waits_for_checks: Option<bool>,
-    /// True if a commit is deployed only after its rehearsal has passed. If omitted, the setting is unchanged.
+    /// True if each commit is rehearsed before it is deployed. If omitted, the setting is unchanged.
     pub rehearses: Option<bool>,
+    /// True if a commit is also held back when no page has worked in its rehearsal, which turns `rehearses` on. If
+    /// omitted, the setting is unchanged.
+    pub requires_pass: Option<bool>,
 }
 
 /// The response to connecting a repository.
@@ -147,9 +150,12 @@ pub struct RepositoryView {
     /// True if a commit is deployed only after its checks have passed.
     #[serde(default)]
     pub waits_for_checks: bool,
-    /// True if a commit is deployed only after its rehearsal has passed.
+    /// True if each commit is rehearsed before it is deployed.
     #[serde(default)]
     pub rehearses: bool,
+    /// True if a commit is also held back when no page has worked in its rehearsal.
+    #[serde(default)]
+    pub requires_pass: bool,
     /// The forge at which the cluster has created the webhook, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hook_forge: Option<crate::forge::Forge>,

@@ -197,9 +197,16 @@ impl Repositories {
             };
             // A first deployment has no data to rehearse on.
             let is_live = state.current_version_of(due.application).is_some();
-            Some((task, repository.rehearses && due.pull_request == BRANCH && is_live))
+            let rehearse_flag = if !repository.rehearses || due.pull_request != BRANCH || !is_live {
+                None
+            } else if repository.requires_pass {
+                Some("--require-pass".to_owned())
+            } else {
+                Some("--rehearse".to_owned())
+            };
+            Some((task, rehearse_flag))
         });
-        let Some((request, rehearses)) = request else {
+        let Some((request, rehearse_flag)) = request else {
             return Ok(failed(KEYS_LOST));
         };
 
@@ -208,7 +215,6 @@ impl Repositories {
         let folder_flag = (!request.folder.is_default()).then(|| "--folder".to_owned());
         // The same goes for a commit whose checks have passed, and for a rehearsal.
         let commit_flag = due.wanted.commit.as_ref().map(|hash| format!("--commit={hash}"));
-        let rehearse_flag = rehearses.then(|| "--rehearse".to_owned());
         let flags = [folder_flag, commit_flag, rehearse_flag].into_iter().flatten();
         let request = serde_json::to_string(&request).map_err(|error| RetryReason::Lost(error.to_string()))?;
 

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use common::api::rehearsals::{LIST, Rehearsal, RehearsalRequest, START};
 use common::api::{JobStarted, NoQuery};
 use common::id::ApplicationId;
+use common::protocol::Feature;
 use pacemaker_core::command::{Command, Rehearse};
 use pacemaker_views::rehearsals;
 
 use crate::http::Api;
+use crate::http::compatibility::is_from_older_pm;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
@@ -25,5 +27,11 @@ async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RehearsalReques
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<Rehearsal>> {
-    Ok(api.read(|state| rehearsals::list(state, call.path))?)
+    let mut results = api.read(|state| rehearsals::list(state, call.path))?;
+    if is_from_older_pm(&call.headers, Feature::RequiredPasses) {
+        for result in &mut results {
+            result.downgrade_problems();
+        }
+    }
+    Ok(results)
 }

@@ -61,6 +61,8 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
     let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
     let rehearses = api.read(|state| rehearses(state, &wanted))?;
+    let required_pass_before = before.as_ref().is_some_and(|before| before.requires_pass);
+    let requires_pass = rehearses && wanted.requires_pass.unwrap_or(required_pass_before);
     let hook_secret = secrets.keys.password.is_some().then(|| secrets.hook.clone());
     let secrets = secrets.seal(&api.context).map_err(|error| Failure::internal("sealing keys", &error))?;
     let repository = Repository {
@@ -69,6 +71,7 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
         has_previews: wanted.has_previews,
         has_private_previews,
         rehearses,
+        requires_pass,
         folder: wanted.folder,
         secrets,
         wanted: std::collections::BTreeMap::new(),
@@ -210,8 +213,13 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
 
 /// True if pushes are rehearsed. The option protects the application, so it also stays if the address changes.
 fn rehearses(state: &State, wanted: &ConnectRepository) -> ApiResult<bool> {
-    let Some(rehearses) = wanted.rehearses else {
-        return Ok(known_repository(state, wanted).is_some_and(|existing| existing.rehearses));
+    let rehearses = match (wanted.rehearses, wanted.requires_pass) {
+        (Some(false), Some(true)) => {
+            return Err(Failure::bad_request("repository_invalid", "A pass cannot be required without rehearsals."));
+        }
+        (Some(rehearses), _) => rehearses,
+        (None, Some(true)) => true,
+        (None, _) => return Ok(known_repository(state, wanted).is_some_and(|existing| existing.rehearses)),
     };
 
     // Otherwise, the user would only learn from the next push that none can go live.

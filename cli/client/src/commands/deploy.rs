@@ -14,7 +14,7 @@ mod package;
 mod plan;
 mod rebuild;
 mod recognition;
-mod rehearsed;
+pub(crate) mod rehearsed;
 mod requests;
 mod settings;
 mod source;

@@ -162,6 +162,11 @@ pub(crate) fn check_verdict(name: &ApplicationName, rehearsal: &Rehearsal) -> Co
         None => action_of(name, None),
     };
     let reason = rehearsal.problems.first().map_or("it has not passed", |problem| problem.message.as_str());
+    let reason = if rehearsal.lacks_working_page() {
+        format!("the rehearsal is inconclusive, because {reason}")
+    } else {
+        reason.to_owned()
+    };
     let next = "production is unchanged, and the copy is deleted; fix the cause, and rehearse again";
     Err(CommandError::new(code, action, reason).next(next).job(rehearsal.job))
 }

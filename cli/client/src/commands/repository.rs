@@ -129,6 +129,9 @@ fn describe(view: &RepositoryView) -> String {
     for (name, is_on) in options {
         text += &format!("{name:<15}{}\n", if is_on { "yes" } else { "no" });
     }
+    if view.rehearses {
+        text += &format!("requires pass  {}\n", if view.requires_pass { "yes" } else { "no" });
+    }
     text.extend(view.not_live.iter().map(|reason| format!("not live       {reason}\n")));
     for waiting in &view.waiting {
         text += &format!("under way      {waiting}\n");

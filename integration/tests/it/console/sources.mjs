@@ -86,6 +86,15 @@ async function deployRepository(page, visitor) {
   await follow(page, "Edit");
   assert.equal(await page.getByLabel("Directory").inputValue(), "site");
   await run(page, "Deploy", /Nothing has changed/);
+
+  await page.goto(`${base}/`);
+  await follow(page, "pages");
+  await openTab(page, "Repository");
+  await page.getByText("Rehearse each push").click();
+  await page.getByLabel("Rehearse each commit on a copy of the data").check();
+  await page.getByLabel("Require a pass").check();
+  await press(page, "Save rehearsals");
+  await page.getByText("Must pass first").waitFor();
 }
 
 await tell(modules, directory, async (open) => {

@@ -1,9 +1,12 @@
 //! A connected repository rehearses each push before it goes live.
 
+use std::fs;
+
 use anyhow::{Context as _, Result};
-use common::api::rehearsals::Rehearsal;
+use common::api::rehearsals::{Rehearsal, Verdict};
 use common::api::repositories::{FetchView, RepositoryView};
 use integration::{DevProcess, eventually};
+use testing::{need, require};
 
 use super::{Forge, Hook, connect, push_event};
 use crate::needs::assert_has;
@@ -59,6 +62,37 @@ async fn push_goes_live_only_after_its_rehearsal_has_passed() -> Result<()> {
     // The option stays if it is not repeated.
     pm_line(&dev, &format!("repository connect shop {} --detach", forge.url)).await?;
     assert!(repository(&dev).await?.rehearses);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn push_without_a_working_page_goes_live_unless_a_pass_is_required() -> Result<()> {
+    require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
+    let dev = DevProcess::start_isolated().await?;
+    let forge = Forge::start(&dev).await?;
+    fs::write(forge.work_tree().join("site/_redirects"), "/* https://login.example.com/ 302!\n")?;
+    forge.push("main", "Send everyone to the login").await?;
+    let hook = connect(&dev, &forge, &["--rehearse"]).await?;
+
+    let fetch = push(&dev, &forge, &hook, "second").await?;
+
+    assert_eq!(fetch.error, None);
+    assert_eq!(dev.application("shop").await?.current, fetch.fetched.version);
+    let results: Vec<Rehearsal> = pm_line(&dev, "release rehearsals shop --format json").await?.json()?;
+    let result = results.first().context("it was rehearsed")?;
+    assert!(result.verdict == Some(Verdict::Inconclusive) && result.lacks_working_page(), "{result:#?}");
+
+    forge.push("main", "third").await?;
+    dev.pm(&["repository", "connect", "shop", &forge.url, "--require-pass"]).await?.failure()?;
+
+    let held = repository(&dev).await?.fetches.pop().and_then(|fetch| fetch.error).context("it is held back")?;
+    assert_eq!(held.code, "rehearsal_inconclusive", "{held:?}");
+    assert_eq!(dev.application("shop").await?.current, fetch.fetched.version);
+
+    let proof = dev.pm(&["release", "rehearse", "shop"]).await?.failure()?;
+
+    assert_has(&proof.stdout, &["is inconclusive", "no page has worked"]);
     dev.mark_passed();
     Ok(())
 }

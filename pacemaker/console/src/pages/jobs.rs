@@ -7,6 +7,7 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 use axum::routing::get;
 use common::api::jobs::ABORT;
+use common::api::rehearsals::Verdict;
 use common::api::{ApplicationView, NoQuery, VersionView};
 use common::id::JobId;
 use common::job::{CLUSTER, Job, JobKind, JobState, Step, StepName};
@@ -88,8 +89,17 @@ pub(super) fn tone_of(state: JobState) -> Status {
 
 /// The state of a job, with its mark.
 pub(super) fn job_state(job: &Job) -> Markup {
+    if is_inconclusive(job) {
+        return state(Tone::Off, "Inconclusive");
+    }
+
     let Status { tone, label } = tone_of(job.state);
     state(tone, &label)
+}
+
+/// True for a rehearsal that has neither passed nor failed.
+pub(super) fn is_inconclusive(job: &Job) -> bool {
+    job.failure.as_ref().map(|failure| failure.code.as_str()) == Verdict::Inconclusive.failure_code()
 }
 
 /// True if a release runs the code of earlier releases that never went live.

@@ -164,6 +164,7 @@ impl Facts {
         let mut facts = Self::default();
         facts.show(Part::Repository, options);
         facts.show(Part::Repository, repository.rehearses.then_some(("rehearse", "on")));
+        facts.show(Part::Repository, repository.requires_pass.then_some(("require-pass", "on")));
         facts.add(Part::Repository, "credentials", &repository.secrets);
         facts
     }

@@ -141,7 +141,9 @@ pub(crate) fn describe_command(order: &RehearsalOrder) -> String {
 }
 
 impl LogCommand for ContinueRehearsal {
-    const NEEDS: Option<Feature> = Some(Feature::Rehearsals);
+    fn needs(&self) -> Option<Feature> {
+        self.report.lacks_working_page().then_some(Feature::RequiredPasses)
+    }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -27,9 +27,12 @@ pub struct Repository {
     /// True if visitors of new previews must sign in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_private_previews: bool,
-    /// True if a commit of the branch is deployed only after its rehearsal has passed.
+    /// True if each commit of the branch is rehearsed before it is deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rehearses: bool,
+    /// True if a commit is also held back when no page has worked in its rehearsal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_pass: bool,
     /// The place of the application in the repository.
     #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
     pub folder: ProjectFolder,

@@ -88,7 +88,9 @@ impl LogCommand for ConnectRepository {
             return Some(Feature::Repositories);
         };
 
-        Some(if repository.rehearses {
+        Some(if repository.requires_pass {
+            Feature::RequiredPasses
+        } else if repository.rehearses {
             Feature::RehearsedPushes
         } else if repository.watch != Watch::default() {
             Feature::RepositoryWatches

@@ -63,26 +63,29 @@ pub(super) fn failed_fetch(state: &State, application: &Application) -> Option<A
     let fetch = last_fetch(application).filter(|fetch| fetch.failure.is_some())?;
     let revision = &fetch.fetched.revision;
     let is_version = revision.is_some() && application.versions.values().any(|version| version.revision == *revision);
-    let is_held = is_held_by_rehearsal(application, fetch);
-    if is_version && !is_held {
-        return None;
-    }
+    let summary = match holding_verdict(application, fetch) {
+        Some(Verdict::Inconclusive) => "the rehearsal of a push was inconclusive",
+        Some(Verdict::Failed | Verdict::Passed) => "a push did not pass its rehearsal",
+        None if is_version => return None,
+        None => "could not deploy from its repository",
+    };
 
     // Viewers may get this message, but only developers may see the repository and its errors.
     let argument = state.application_argument(application.id);
     let text = format!("The last push was not deployed.\n`pm repository show {argument}` says why.");
-    let summary = if is_held { "a push did not pass its rehearsal" } else { "could not deploy from its repository" };
     Some(alert::alert(state, application.id, "repository", summary, &text)?.at(fetch.ended))
 }
 
-/// True if the commit of a fetch has not passed its rehearsal, and no user has promoted its release since.
-fn is_held_by_rehearsal(application: &Application, fetch: &FetchRecord) -> bool {
-    let Some((error, revision)) = fetch.error.as_ref().zip(fetch.fetched.revision.as_ref()) else {
-        return false;
-    };
+/// The verdict that has held the commit of a fetch back, unless a user has promoted its release since.
+fn holding_verdict(application: &Application, fetch: &FetchRecord) -> Option<Verdict> {
+    let error = fetch.error.as_ref()?;
+    if is_live(application, &fetch.fetched.revision.as_ref()?.commit) {
+        return None;
+    }
 
-    let codes = [Verdict::Failed, Verdict::Inconclusive].map(Verdict::failure_code);
-    codes.contains(&Some(error.code.as_str())) && !is_live(application, &revision.commit)
+    [Verdict::Failed, Verdict::Inconclusive]
+        .into_iter()
+        .find(|verdict| verdict.failure_code() == Some(error.code.as_str()))
 }
 
 /// The last fetch of the branch that an application is deployed from.

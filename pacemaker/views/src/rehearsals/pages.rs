@@ -170,6 +170,11 @@ pub fn works(result: &PageResult) -> bool {
     result.status.is_some_and(|status| status < 400)
 }
 
+/// True if the page itself was sent. A redirect shows nothing: it may lead to a login, or to an installer.
+pub(super) fn has_content(result: &PageResult) -> bool {
+    matches!(result.status, Some(200..=299))
+}
+
 /// True for what routers count as an error.
 pub(super) fn is_error(result: &PageResult) -> bool {
     result.status.is_none_or(|status| status >= 500)

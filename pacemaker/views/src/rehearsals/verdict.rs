@@ -4,15 +4,16 @@ use common::api::rehearsals::{
     LOCK_LIMIT_DEFAULT, PageResult, ProblemKind, Rehearsal, RehearsalProblem, RehearsedPage, Verdict,
 };
 use common::job::StepName;
+use common::protocol::Feature;
 use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::procedures::rehearsing::release::{plugin_in_copy, runs_in_copy};
-use pacemaker_core::records::rehearsals::{RehearsalStage, RunningRehearsal, StageFailure};
+use pacemaker_core::records::rehearsals::{RehearsalOrder, RehearsalStage, RunningRehearsal, StageFailure};
 use pacemaker_core::text::tail;
 
 use crate::isolation::air_gaps;
-use crate::rehearsals::pages::{is_broken, is_error, is_much_slower, works};
+use crate::rehearsals::pages::{has_content, is_broken, is_error, is_much_slower, works};
 use crate::rehearsals::room::describe_disturbance;
 
 /// The most refused connections that a result keeps. Users read only the first few.
@@ -34,12 +35,16 @@ pub fn conclude(state: &State, reports: &NodeReports, work: &RunningRehearsal) -
         report.untried.extend(untried_parts(state, work));
     }
 
-    let mut report = judge(report, work.failure.as_ref(), work.order.lock_limit.unwrap_or(LOCK_LIMIT_DEFAULT));
+    let mut report = judge(report, work.failure.as_ref(), &work.order);
     if !report.problems.is_empty()
         && let Some(reason) = describe_disturbance(state, work)
     {
         report.problems = vec![problem_of_failure(&report, &StageFailure::Interrupted(reason))];
         report.verdict = Some(Verdict::Inconclusive);
+    }
+
+    if !state.supports(Feature::RequiredPasses) {
+        report.downgrade_problems();
     }
     report
 }
@@ -52,23 +57,49 @@ pub fn release_command_time(state: &State, work: &RunningRehearsal) -> Option<Sp
 }
 
 /// Adds the problems and the verdict.
-fn judge(mut report: Rehearsal, failure: Option<&StageFailure>, lock_limit: Span) -> Rehearsal {
+fn judge(mut report: Rehearsal, failure: Option<&StageFailure>, order: &RehearsalOrder) -> Rehearsal {
+    // An application without pages, such as a worker, can only show with a command that it works.
+    let is_shown_by_command = report.pages.is_empty() && order.command.is_some() && failure.is_none();
+    let has_current_worked =
+        is_shown_by_command || report.pages.iter().filter_map(|page| page.before.as_ref()).any(has_content);
+    let has_new_worked =
+        is_shown_by_command || report.pages.iter().filter_map(|page| page.new.as_ref()).any(has_content);
+
     let recovery_problems = recovery_problems(&report);
-    if !recovery_problems.is_empty() {
+    if !recovery_problems.is_empty() || !has_current_worked {
         report.recovery_time = None;
     }
 
-    let mut problems = if report.release.is_some() { release_problems(&report, lock_limit) } else { recovery_problems };
+    let (mut problems, has_worked) = if report.release.is_some() {
+        (release_problems(&report, order.lock_limit.unwrap_or(LOCK_LIMIT_DEFAULT)), has_new_worked)
+    } else {
+        (recovery_problems, has_current_worked)
+    };
     problems.extend(failure.map(|failure| problem_of_failure(&report, failure)));
+    if problems.is_empty() && !has_worked {
+        problems.push(no_working_page(&report));
+    }
 
+    let says_nothing =
+        |problem: &RehearsalProblem| matches!(problem.kind, ProblemKind::Interrupted | ProblemKind::NoWorkingPage);
     report.verdict = Some(if problems.is_empty() {
         Verdict::Passed
-    } else if problems.iter().all(|problem| problem.kind == ProblemKind::Interrupted) {
+    } else if problems.iter().all(says_nothing) {
         Verdict::Inconclusive
     } else {
         Verdict::Failed
     });
     Rehearsal { problems, ..report }
+}
+
+fn no_working_page(report: &Rehearsal) -> RehearsalProblem {
+    let message = if report.pages.is_empty() {
+        "the application has no page to request, so nothing shows that it works: name a check with `--command`"
+    } else {
+        "no page has worked in the copy: either it lacks something that production has, such as a file that is not \
+         kept, or `--path` must name a page that needs no login"
+    };
+    RehearsalProblem { kind: ProblemKind::NoWorkingPage, message: message.to_owned(), output: String::new() }
 }
 
 /// The reasons why a start of the current release does not prove that the application can be recovered.
@@ -223,6 +254,8 @@ mod tests {
     use common::job::JobFailure;
     use common::locks::{BlockedAccess, BlockingLock, LockTarget};
     use common::time::Timestamp;
+    use pacemaker_core::records::rehearsals::SealedCommand;
+    use pacemaker_core::records::settings::Sealed;
 
     use super::*;
 
@@ -259,7 +292,7 @@ mod tests {
     }
 
     fn judged(report: Rehearsal, failure: Option<&StageFailure>) -> (Verdict, Vec<ProblemKind>) {
-        let report = judge(report, failure, LOCK_LIMIT_DEFAULT);
+        let report = judge(report, failure, &RehearsalOrder::default());
         (report.verdict.unwrap(), report.problems.iter().map(|problem| problem.kind).collect())
     }
 
@@ -274,7 +307,7 @@ mod tests {
 
     #[test]
     fn harmless_release_passes_and_proves_the_recovery() {
-        let report = judge(Rehearsal { lock: Some(lock(50)), ..harmless() }, None, LOCK_LIMIT_DEFAULT);
+        let report = judge(Rehearsal { lock: Some(lock(50)), ..harmless() }, None, &RehearsalOrder::default());
 
         assert_eq!(report.verdict, Some(Verdict::Passed));
         assert_eq!(report.recovery_time, Some(Span::seconds(9)));
@@ -282,7 +315,7 @@ mod tests {
 
     #[test]
     fn long_lock_fails_and_names_its_table() {
-        let report = judge(Rehearsal { lock: Some(lock(4_200)), ..harmless() }, None, LOCK_LIMIT_DEFAULT);
+        let report = judge(Rehearsal { lock: Some(lock(4_200)), ..harmless() }, None, &RehearsalOrder::default());
 
         assert_eq!(report.verdict, Some(Verdict::Failed));
         assert_eq!(
@@ -297,7 +330,37 @@ mod tests {
 
         assert_eq!(with_page([200, 500, 200]), (Verdict::Failed, vec![ProblemKind::BreaksCurrentRelease]));
         assert_eq!(with_page([200, 200, 500]), (Verdict::Failed, vec![ProblemKind::BrokenPage]));
-        assert_eq!(with_page([500, 500, 500]), (Verdict::Passed, vec![]));
+        assert_eq!(with_page([500, 500, 200]), (Verdict::Passed, vec![]));
+    }
+
+    #[test]
+    fn release_without_a_working_page_is_inconclusive() {
+        for statuses in [[500; 3], [404; 3], [302; 3], [200, 200, 302]] {
+            let report = Rehearsal { pages: vec![page("/", statuses)], ..harmless() };
+
+            assert_eq!(judged(report, None), (Verdict::Inconclusive, vec![ProblemKind::NoWorkingPage]));
+        }
+    }
+
+    #[test]
+    fn redirect_to_an_installer_proves_no_recovery() {
+        let redirected = Rehearsal { pages: vec![page("/", [302; 3])], ..proof() };
+
+        let report = judge(redirected, None, &RehearsalOrder::default());
+
+        assert_eq!((report.verdict, report.recovery_time), (Some(Verdict::Inconclusive), None));
+    }
+
+    #[test]
+    fn only_an_application_without_pages_passes_by_its_command() {
+        let command = SealedCommand { program: "check".to_owned(), words: Sealed(String::new()) };
+        let order = RehearsalOrder { command: Some(command), ..RehearsalOrder::default() };
+        let worker = Rehearsal { pages: Vec::new(), ..harmless() };
+        let broken_site = Rehearsal { pages: vec![page("/", [500; 3])], ..harmless() };
+
+        assert_eq!(judged(worker.clone(), None).0, Verdict::Inconclusive);
+        assert_eq!(judge(worker, None, &order).verdict, Some(Verdict::Passed));
+        assert_eq!(judge(broken_site, None, &order).verdict, Some(Verdict::Inconclusive));
     }
 
     #[test]
@@ -316,7 +379,7 @@ mod tests {
     fn database_without_a_backup_proves_no_recovery_but_does_not_fail_a_release() {
         let data = vec![service("db", None, false)];
 
-        let release = judge(Rehearsal { data: data.clone(), ..harmless() }, None, LOCK_LIMIT_DEFAULT);
+        let release = judge(Rehearsal { data: data.clone(), ..harmless() }, None, &RehearsalOrder::default());
 
         assert_eq!((release.verdict, release.recovery_time), (Some(Verdict::Passed), None));
         assert_eq!(judged(Rehearsal { data, ..proof() }, None), (Verdict::Failed, vec![ProblemKind::NoBackup]));

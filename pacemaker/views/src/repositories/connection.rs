@@ -66,6 +66,7 @@ pub fn describe_repository(
         polls: repository.watch.polls,
         waits_for_checks: repository.watch.waits_for_checks,
         rehearses: repository.rehearses,
+        requires_pass: repository.requires_pass,
         hook_forge: repository.watch.hook_forge,
         hook_failure: None,
         not_live: held_commit(state, application).map(|held| held.to_string()),

@@ -1,4 +1,4 @@
-//! Deploys a release only after it has passed its rehearsal.
+//! Deploys a release only after its rehearsal.
 
 use common::api::VersionAction;
 use common::api::applications::ACT_ON_VERSION;
@@ -10,10 +10,23 @@ use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
 
+/// The rehearsals after which a release is promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PromotionRule {
+    /// Only a rehearsal that has passed.
+    RequirePass,
+    /// Also a rehearsal that is inconclusive because no page has worked.
+    AllowNoWorkingPage,
+}
+
 impl Deployment {
-    /// Builds and rehearses a release, and promotes it if it passes. If settings have changed in the meantime, the
-    /// cluster gives them to the same package.
-    pub(crate) async fn rehearse_and_promote(mut self, global: &GlobalArguments) -> CommandResult<DeployOutput> {
+    /// Builds and rehearses a release, and promotes it if the rule allows that. If settings have changed in the
+    /// meantime, the cluster gives them to the same package.
+    pub(crate) async fn rehearse_and_promote(
+        mut self,
+        rule: PromotionRule,
+        global: &GlobalArguments,
+    ) -> CommandResult<DeployOutput> {
         self.arguments.rehearse = true;
         let (connection, rehearsed) = self.deploy_over_new_connection(global).await?;
         // There is no rehearsal if the source changes nothing.
@@ -22,12 +35,19 @@ impl Deployment {
         };
         let name = &rehearsed.application;
         let release = rehearsed.version;
-        check_verdict(name, rehearsal)?;
+        let is_excused = rule == PromotionRule::AllowNoWorkingPage && rehearsal.lacks_working_page();
+        if !is_excused {
+            check_verdict(name, rehearsal)?;
+        }
 
         let before = connection.application(name).await?;
         // A user may have promoted it already.
         if before.current == Some(release) {
-            return Ok(DeployOutput { urls: before.urls, ..DeployOutput::new(name, release) });
+            return Ok(DeployOutput {
+                urls: before.urls,
+                rehearsal: Some(rehearsal.clone()),
+                ..DeployOutput::new(name, release)
+            });
         }
 
         let action = format!("promote release {release} of `{name}`");
@@ -38,6 +58,7 @@ impl Deployment {
 
         self.arguments.rehearse = false;
         let promotion = StartedDeployment { application: name, started: &started, before: Some(&before) };
-        promotion.follow(&connection, &self.arguments, &action).await
+        let promoted = promotion.follow(&connection, &self.arguments, &action).await?;
+        Ok(DeployOutput { rehearsal: Some(rehearsal.clone()), ..promoted })
     }
 }

@@ -4,6 +4,7 @@ use std::io::{self, Read as _};
 use std::time::Duration;
 
 use clap::Args;
+use common::api::rehearsals::Rehearsal;
 use common::forge::api::TokenHeader;
 use common::forge::{Progress, Status, path_of};
 use common::id::ApplicationName;
@@ -12,6 +13,7 @@ use common::revision::Revision;
 use reqwest::{RequestBuilder, Response};
 
 use super::failed;
+use crate::commands::deploy::rehearsed::PromotionRule;
 use crate::commands::deploy::{DeployOutput, Deployment};
 use crate::connection::access::GlobalArguments;
 use crate::error::{CommandError, CommandResult};
@@ -39,9 +41,22 @@ pub(crate) struct FetchArguments {
     /// Deploy this commit instead of the newest.
     #[arg(long)]
     commit: Option<String>,
-    /// Deploy the commit only after its rehearsal has passed.
+    /// Rehearse the commit first. It is also deployed if the only problem is that no page has worked.
     #[arg(long)]
     rehearse: bool,
+    /// Rehearse the commit first, and deploy it only if it passes.
+    #[arg(long)]
+    require_pass: bool,
+}
+
+impl FetchArguments {
+    /// None if the commit is not rehearsed.
+    fn promotion_rule(&self) -> Option<PromotionRule> {
+        if self.require_pass {
+            return Some(PromotionRule::RequirePass);
+        }
+        self.rehearse.then_some(PromotionRule::AllowNoWorkingPage)
+    }
 }
 
 pub(super) async fn run(arguments: &FetchArguments, global: &GlobalArguments) -> CommandResult {
@@ -84,18 +99,23 @@ async fn fetch_and_deploy(
         revision: fetched.revision.as_ref(),
         context: format!("{application} in {}", global.workspace),
     };
-    let description = if arguments.rehearse { "It is being rehearsed." } else { "It is being deployed." };
+    let rule = arguments.promotion_rule();
+    let description = if rule.is_some() { "It is being rehearsed." } else { "It is being deployed." };
     reporter.report(Progress::Begun, description, None).await;
 
     let deployed = match Deployment::of_folder(application, &mut source, &request.folder) {
-        Ok(deployment) if arguments.rehearse => Box::pin(deployment.rehearse_and_promote(global)).await,
+        Ok(deployment) if let Some(rule) = rule => Box::pin(deployment.rehearse_and_promote(rule, global)).await,
         Ok(deployment) => deployment.connect_and_deploy(global).await,
         Err(error) => Err(error),
     };
 
     match &deployed {
-        Ok(DeployOutput { version, urls, .. }) => {
-            let message = format!("It is release {version}.");
+        Ok(DeployOutput { version, urls, rehearsal, .. }) => {
+            let message = if rehearsal.as_deref().is_some_and(Rehearsal::lacks_working_page) {
+                format!("It is release {version}. Its rehearsal was inconclusive: no page has worked.")
+            } else {
+                format!("It is release {version}.")
+            };
             let url = urls.first().map(String::as_str);
             reporter.report(Progress::Deployed, &message, url).await;
             fetched.version = Some(*version);

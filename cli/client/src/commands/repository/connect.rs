@@ -54,10 +54,14 @@ pub(crate) struct ConnectArguments {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true", value_parser = value::boolean)]
     wait_for_checks: Option<bool>,
-    /// Deploy a commit only after its rehearsal on a copy of the data has passed [default: as before, or false].
+    /// Rehearse each commit on a copy of the data, and hold it back if that fails [default: as before, or false].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true", value_parser = value::boolean)]
     rehearse: Option<bool>,
+    /// Rehearse each commit, and also hold it back if no page has worked [default: as before, or false].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = value::boolean)]
+    require_pass: Option<bool>,
     /// Return immediately instead of waiting for the first deployment.
     #[arg(long)]
     detach: bool,
@@ -102,6 +106,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         polls: arguments.poll,
         waits_for_checks: arguments.wait_for_checks,
         rehearses: arguments.rehearse,
+        requires_pass: arguments.require_pass,
     };
     let response = connection.change(&CONNECT, (), &request, &action).await?;
 
@@ -161,8 +166,11 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new_key
         text += &format!("The cluster could not create the webhook itself: {reason}.\n");
     }
 
-    if view.rehearses {
+    if view.requires_pass {
         text += "Each commit is first rehearsed on a copy of the data, and goes live only if it passes.\n";
+    } else if view.rehearses {
+        text += "Each commit is first rehearsed on a copy of the data, and is held back if that fails. \
+                 With `--require-pass`, it is also held back if no page works there.\n";
     }
 
     let application = with_workspace(name.as_str(), &request.workspace);

@@ -20,7 +20,7 @@ use crate::fields::{action, empty_state, menu, reviewed_action};
 use crate::labels::{Tone, author, current, state, time};
 use crate::output::cause;
 use crate::page::{EMPTY, FormResponse, Page, folded, form, page};
-use crate::pages::jobs::{is_retry, job_state, title};
+use crate::pages::jobs::{is_inconclusive, is_retry, job_state, title};
 use crate::pages::new_application::update_form;
 
 /// The number of jobs to read.
@@ -96,6 +96,9 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
         (Some(share), _) => (Tone::Good, format!("{} % of visitors", share.percent)),
         _ if release.auto_rollback_reason.is_some() => (Tone::Bad, "Rolled back".to_owned()),
         (_, Some(JobState::Waiting | JobState::Running)) if is_rehearsed => (Tone::Busy, "Rehearsing".to_owned()),
+        (_, Some(JobState::Failed)) if job.is_some_and(is_inconclusive) => {
+            (Tone::Off, "Rehearsal inconclusive".to_owned())
+        }
         (_, Some(JobState::Failed)) if is_rehearsed => (Tone::Bad, "Rehearsal failed".to_owned()),
         (_, Some(JobState::Succeeded)) if is_rehearsed => (Tone::Off, "Rehearsed".to_owned()),
         (_, Some(JobState::Waiting | JobState::Running)) => (Tone::Busy, "Deploying".to_owned()),

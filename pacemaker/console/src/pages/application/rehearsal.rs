@@ -61,7 +61,8 @@ fn verdict(app: &ApplicationPage, rehearsal: &Rehearsal) -> Markup {
         (Verdict::Failed, Some(release)) => format!("Release {release} has failed its rehearsal"),
         (Verdict::Passed, None) => "The application starts from its backups".to_owned(),
         (Verdict::Failed, None) => "The recovery could not be proven".to_owned(),
-        (Verdict::Inconclusive, _) => "The rehearsal ended without a result".to_owned(),
+        (Verdict::Inconclusive, Some(release)) => format!("The rehearsal of release {release} is inconclusive"),
+        (Verdict::Inconclusive, None) => "The proof of recovery is inconclusive".to_owned(),
     };
 
     html! {

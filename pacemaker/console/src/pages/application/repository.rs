@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::{ApplicationPage, previews};
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::{field, fields_form};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 use crate::pages::entry::random_error;
@@ -24,6 +25,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/previews", form(previews::change))
         .route("/apps/{application}/repository/fetch", form(fetch))
         .route("/apps/{application}/repository/credentials", form(renew))
+        .route("/apps/{application}/repository/rehearsals", form(set_rehearsals))
         .route("/apps/{application}/repository/secret", form(new_secret))
         .route("/apps/{application}/repository/disconnect", form(disconnect))
 }
@@ -55,6 +57,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
     match repository {
         Ok(repository) => {
             let page = page.live("repository", connected(&app, &repository)).fixed(html! {
+                details .folded { summary { "Rehearse each push" } (rehearsal_form(&app, &repository)) }
                 details .folded {
                     summary { "Renew the credentials" }
                     form method="post" action=(app.path("/repository/credentials")) {
@@ -104,7 +107,11 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
             }
             dt { "Polling" } dd { @if repository.polls { "Every five minutes" } @else { "Off" } }
             dt { "Checks" } dd { @if repository.waits_for_checks { "Must pass first" } @else { "Not awaited" } }
-            dt { "Rehearsal" } dd { @if repository.rehearses { "Must pass first" } @else { "Off" } }
+            dt { "Rehearsal" } dd {
+                @if repository.requires_pass { "Must pass first" }
+                @else if repository.rehearses { "Must not fail" }
+                @else { "Off" }
+            }
         }
         div .actions {
             form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
@@ -174,27 +181,63 @@ async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Fo
     redirect(format!("/apps/{id}/repository?after={after}"))
 }
 
+/// The request that connects a repository again, and changes nothing.
+fn unchanged_connection(app: &ApplicationPage, repository: &RepositoryView) -> PageResult<ConnectRepository> {
+    let name = ApplicationName::parse(&app.view.name);
+    Ok(ConnectRepository {
+        workspace: app.view.workspace.clone(),
+        application: name.map_err(|error| Refusal::invalid("Could not change the repository.", error.to_string()))?,
+        url: repository.url.clone(),
+        branch: repository.branch.clone(),
+        has_previews: repository.has_previews,
+        has_public_previews: None,
+        folder: repository.folder.clone(),
+        keys: None,
+        hook_secret: None,
+        polls: None,
+        waits_for_checks: None,
+        rehearses: None,
+        requires_pass: None,
+    })
+}
+
+/// The checkboxes for rehearsals. A browser sends only those that are checked.
+#[derive(Deserialize)]
+struct RehearsalForm {
+    rehearses: Option<String>,
+    requires_pass: Option<String>,
+}
+
+fn rehearsal_form(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
+    let checkbox = |label, name, is_on: bool| field(label, name).value(if is_on { "yes" } else { "" }).checkbox();
+    let fields = [
+        checkbox("Rehearse each commit on a copy of the data", "rehearses", repository.rehearses),
+        checkbox("Require a pass", "requires_pass", repository.requires_pass)
+            .hint("Also holds a commit back if no page has worked in its rehearsal."),
+    ];
+    fields_form(&app.path("/repository/rehearsals"), "Save rehearsals", &fields)
+}
+
+async fn set_rehearsals(visitor: Visitor, id: ApplicationId, form: RehearsalForm) -> PageResult<FormResponse> {
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
+
+    let request = ConnectRepository {
+        rehearses: Some(form.rehearses.is_some()),
+        requires_pass: Some(form.requires_pass.is_some()),
+        ..unchanged_connection(&app, &repository)?
+    };
+    visitor.change(&CONNECT, (), &request).await?;
+    redirect(app.path("/repository"))
+}
+
 /// Replaces the secret of the webhook, and shows it once.
 async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
 
-    let name = ApplicationName::parse(&app.view.name);
-    let request = ConnectRepository {
-        workspace: app.view.workspace.clone(),
-        application: name.map_err(|error| Refusal::invalid("Could not replace the secret.", error.to_string()))?,
-        url: repository.url,
-        branch: repository.branch,
-        has_previews: repository.has_previews,
-        has_public_previews: None,
-        folder: repository.folder,
-        keys: None,
-        hook_secret: Some(secret.clone()),
-        polls: None,
-        waits_for_checks: None,
-        rehearses: None,
-    };
+    let request = ConnectRepository { hook_secret: Some(secret.clone()), ..unchanged_connection(&app, &repository)? };
     let connected = visitor.change(&CONNECT, (), &request).await?.view;
     if connected.hook_forge.is_some() && connected.hook_failure.is_none() {
         return redirect(app.path("/repository"));

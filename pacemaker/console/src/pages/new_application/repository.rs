@@ -113,6 +113,7 @@ pub(super) async fn connection(
         polls: None,
         waits_for_checks: None,
         rehearses: None,
+        requires_pass: None,
         keys: Some(task.keys).filter(|keys| *keys != Keys::default()),
     })
 }

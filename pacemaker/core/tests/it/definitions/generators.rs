@@ -121,6 +121,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
             has_previews: true,
             has_private_previews: variant == 0,
             rehearses: false,
+            requires_pass: false,
             folder: ProjectFolder::default(),
             secrets: sealed(variant),
             wanted: BTreeMap::new(),

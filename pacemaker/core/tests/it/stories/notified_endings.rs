@@ -85,6 +85,7 @@ pub(crate) fn connect(world: &mut World, application: ApplicationId, watch: Watc
         watch,
         has_private_previews: false,
         rehearses: false,
+        requires_pass: false,
     };
     let connect = Command::ConnectRepository(ConnectRepository {
         workspace: WorkspaceStub::parse("default").unwrap(),

@@ -28,6 +28,8 @@ struct ProofHistory {
     proof: Option<RecoveryProof>,
     /// The job and the end of a later proof that failed.
     failure: Option<(JobId, Timestamp)>,
+    /// The job and the end of a later proof in which no page has worked.
+    inconclusive: Option<(JobId, Timestamp)>,
     /// The end of the last attempt, even if it had no result.
     last_attempt: Option<Timestamp>,
 }
@@ -35,14 +37,19 @@ struct ProofHistory {
 impl ProofHistory {
     /// Reads the results of rehearsals, which are oldest first.
     fn of(results: &[Rehearsal]) -> Self {
-        let mut history = Self { proof: None, failure: None, last_attempt: None };
+        let mut history = Self { proof: None, failure: None, inconclusive: None, last_attempt: None };
         for result in results {
             let at = result.finished.unwrap_or(result.started);
             if let Some(recovery_time) = result.recovery_time {
                 history.proof = Some(RecoveryProof { job: result.job, at, release: result.current, recovery_time });
                 history.failure = None;
+                history.inconclusive = None;
             } else if result.problems.iter().any(|problem| describe_cause(problem.kind).is_some()) {
                 history.failure = Some((result.job, at));
+                history.inconclusive = None;
+            } else if result.release.is_none() && result.lacks_working_page() {
+                history.failure = None;
+                history.inconclusive = Some((result.job, at));
             }
             if result.release.is_none() {
                 history.last_attempt = Some(at);
@@ -61,6 +68,8 @@ impl ProofHistory {
     fn status(&self, application: &Application, now: Timestamp) -> ProofStatus {
         if self.failure.is_some() {
             ProofStatus::Failed
+        } else if self.inconclusive.is_some() {
+            ProofStatus::Unproven
         } else if self.due_at(application).is_some_and(|due| now.since(due) > GRACE) {
             ProofStatus::Overdue
         } else if self.proof.is_some() {
@@ -74,7 +83,8 @@ impl ProofHistory {
         let Some(schedule) = application.proof_schedule else {
             return false;
         };
-        let delay = schedule.every.min(RETRY_INTERVAL);
+        // An early repetition would not find a working page either.
+        let delay = if self.inconclusive.is_some() { schedule.every } else { schedule.every.min(RETRY_INTERVAL) };
         if self.last_attempt.is_some_and(|attempt| now.since(attempt) < delay) {
             return false;
         }
@@ -99,7 +109,8 @@ const fn describe_cause(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::BrokenPage
         | ProblemKind::SlowerPage
         | ProblemKind::CommandFailed
-        | ProblemKind::Interrupted => None,
+        | ProblemKind::Interrupted
+        | ProblemKind::NoWorkingPage => None,
     }
 }
 
@@ -126,16 +137,16 @@ pub fn due_proofs(state: &State, now: Timestamp) -> Vec<ApplicationId> {
     due.into_iter().map(|(_, id)| id).collect()
 }
 
-/// A proof that has failed, or is overdue.
+/// A proof that has failed, was inconclusive, or is overdue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MissingProof {
     /// The problem in a few words.
     pub(crate) summary: &'static str,
     /// Its cause, in words that viewers may read.
     pub(crate) reason: String,
-    /// The job of the proof that failed.
+    /// The job of the proof; none if it is overdue.
     pub(crate) job: Option<JobId>,
-    /// When it failed, or was due.
+    /// When it ended, or was due.
     pub(crate) at: Timestamp,
 }
 
@@ -156,6 +167,11 @@ fn missing_proof(state: &State, application: &Application, now: Timestamp) -> Op
         let result = application.rehearsals.iter().find(|result| result.job == job)?;
         let reason = result.problems.iter().find_map(|problem| describe_cause(problem.kind))?.to_owned();
         return Some(MissingProof { summary: "the last proof of its recovery failed", reason, job: Some(job), at });
+    }
+    if let Some((job, at)) = history.inconclusive {
+        let summary = "the last proof of its recovery was inconclusive";
+        let reason = "no page worked on the restored data".to_owned();
+        return Some(MissingProof { summary, reason, job: Some(job), at });
     }
     if history.status(application, now) != ProofStatus::Overdue {
         return None;

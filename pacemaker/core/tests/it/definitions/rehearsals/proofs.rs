@@ -1,13 +1,16 @@
 //! The schedule of proofs of recovery, their alert, and the report.
 
 use common::api::proofs::{ApplicationRecovery, ProofStatus};
+use common::api::rehearsals::{ProblemKind, Rehearsal, Verdict};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, RejectionCode, ScheduleProofs};
+use pacemaker_core::lookups::rehearsals::rehearsal_of_job;
+use pacemaker_core::records::rehearsals::RehearsalStage;
 use pacemaker_views::data::backups::proofs::due_proofs;
 use pacemaker_views::data::backups::proofs::report::recovery_report;
 use pacemaker_views::notifications::alerts::alerts;
 
-use super::{begin_proof, finish, production, world_without_backup};
+use super::{begin_proof, finish, kinds, leader_command, production, reach, world_without_backup};
 use crate::definitions::{DEFAULT, application};
 use crate::world::World;
 
@@ -90,6 +93,38 @@ fn failed_proof_is_reported_and_repeated_until_its_schedule_is_removed() {
     set_schedule(&mut world, None);
     assert!(!has_alert(&world, world.now));
     assert_eq!(recovery(&world, world.now).status, ProofStatus::Failed);
+}
+
+/// Runs a proof in which every page redirects.
+fn prove_with_redirects(world: &mut World) -> Rehearsal {
+    let job = begin_proof(world, DEFAULT);
+    reach(world, job, RehearsalStage::VisitingBefore);
+
+    let mut command = leader_command(world, rehearsal_of_job(&world.state, job).unwrap()).unwrap();
+    let Command::ContinueRehearsal(visit) = &mut command else { panic!("{command:?}") };
+    for page in &mut visit.report.pages {
+        page.before.as_mut().unwrap().status = Some(302);
+    }
+    world.apply(&command).unwrap();
+
+    finish(world, job)
+}
+
+#[test]
+fn proof_without_a_working_page_is_reported_as_inconclusive_in_spite_of_an_earlier_proof() {
+    let mut world = production();
+    set_schedule(&mut world, Some(hours(168)));
+    let earlier = begin_proof(&mut world, DEFAULT);
+    finish(&mut world, earlier);
+
+    let result = prove_with_redirects(&mut world);
+
+    let report = recovery(&world, world.now);
+    assert_eq!((result.verdict, kinds(&result)), (Some(Verdict::Inconclusive), vec![ProblemKind::NoWorkingPage]));
+    assert_eq!(report.status, ProofStatus::Unproven);
+    assert!(report.notes.iter().any(|note| note.contains("was inconclusive")), "{report:#?}");
+    assert!(has_alert(&world, world.now));
+    assert!(!is_due(&world, world.now.after(hours(167))) && is_due(&world, world.now.after(hours(168))));
 }
 
 #[test]

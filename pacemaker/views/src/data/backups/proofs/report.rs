@@ -72,10 +72,14 @@ fn recovery_of(state: &State, application: &Application, now: Timestamp) -> Opti
     })
 }
 
-/// The sentence about a proof that has failed, is overdue, or cannot be made.
+/// The sentence about a proof that has not passed, is overdue, or cannot be made.
 fn describe_status(state: &State, application: &Application, now: Timestamp) -> Option<String> {
     Some(match missing_proof(state, application, now) {
-        Some(MissingProof { job: Some(job), reason, .. }) => format!("The last proof, job {job}, failed: {reason}."),
+        Some(MissingProof { job: Some(job), reason, .. }) => {
+            let has_failed = ProofHistory::of(&application.rehearsals).failure.is_some();
+            let outcome = if has_failed { "failed" } else { "was inconclusive" };
+            format!("The last proof, job {job}, {outcome}: {reason}.")
+        }
         Some(MissingProof { job: None, reason, .. }) => format!("The next proof is overdue: {reason}."),
         None => {
             format!("The cluster cannot prove its recovery: {}.", check_possible(state, application).err()?.message)
