@@ -225,6 +225,7 @@ features! {
     8 => [
         ServerRestarts: "restarting a managed server",
         RequiredPasses: "rehearsals in which no page has worked, and repositories that require a pass",
+        ScaledPendingReleases: "scaling a release that is being deployed",
     ],
 }
 

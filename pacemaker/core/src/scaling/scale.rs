@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, InstanceTypeName};
+use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use common::version_checks::check_quantity;
 use serde::{Deserialize, Serialize};
 
-use crate::applications::checks::check_instances;
+use crate::applications::checks::{check_instances, wanted_instances};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::rehearsals::running_rehearsal;
+use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::releases::weights;
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
 
-/// Changes the number of instances of the current version.
+/// Changes the number of instances of the current version, and of a version that is about to replace it.
 ///
 /// It lasts until a deployment whose manifest has another number. A rollback keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,17 +78,75 @@ impl LogCommand for Scale {
         let mut scaled = version.clone();
         scaled.quantities.extend(self.quantities.clone());
         check_quota(change.state, application, &scaled, VersionPlacement::Current)?;
+        let pending = self.scaled_pending_versions(change.state, application, added)?;
 
         self.record_for_rollbacks(change);
         if let Some(version) = change.version(self.application, number) {
             version.quantities.extend(self.quantities.clone());
+        }
+        for scaled in pending {
+            if let Some(version) = change.version(self.application, scaled.number) {
+                version.quantities = scaled.quantities;
+            }
         }
         weights::scale_canary(change, self.application, &self.quantities);
         Ok(Outcome::Done)
     }
 }
 
+/// The versions that are being deployed or rehearsed, each with the place in which it will run.
+fn pending_versions<'a>(state: &State, application: &'a Application) -> Vec<(&'a Version, VersionPlacement)> {
+    let mut pending = BTreeMap::new();
+
+    if let Some(number) = running_rehearsal(state, application.id).and_then(|rehearsal| rehearsal.report.release) {
+        pending.insert(number, VersionPlacement::Current);
+    }
+    if let Some(job) = state.running_job(application).map(|record| &record.job) {
+        if job.steps.iter().any(|step| step.name == StepName::Promote) {
+            pending.insert(job.version_number, VersionPlacement::Current);
+        } else if job.kind == JobKind::Deploy {
+            pending.entry(job.version_number).or_insert(VersionPlacement::Beside);
+        }
+    }
+
+    pending
+        .into_iter()
+        .filter(|(number, _)| application.current != Some(*number))
+        .filter_map(|(number, placement)| Some((application.versions.get(&number)?, placement)))
+        .collect()
+}
+
 impl Scale {
+    /// The pending versions with the new quantities. `added` counts the instances that the current version gains.
+    fn scaled_pending_versions(
+        &self,
+        state: &State,
+        application: &Application,
+        mut added: u32,
+    ) -> Result<Vec<Version>, Rejection> {
+        if !state.supports(Feature::ScaledPendingReleases) {
+            return Ok(Vec::new());
+        }
+
+        let mut versions = Vec::new();
+        for (version, placement) in pending_versions(state, application) {
+            let mut scaled = version.clone();
+            for spec in version.types() {
+                if let Some(&quantity) = self.quantities.get(&spec.name) {
+                    let quantity = spec.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
+                    scaled.quantities.insert(spec.name.clone(), quantity);
+                }
+            }
+
+            added = added.saturating_add(wanted_instances(&scaled).saturating_sub(wanted_instances(version)));
+            check_instances(state, added)?;
+            check_quota(state, application, &scaled, placement)?;
+            versions.push(scaled);
+        }
+
+        Ok(versions)
+    }
+
     /// Records the quantities that this command changes, so that a rollback can tell them from those of a manifest.
     fn record_for_rollbacks(&self, change: &mut Transition<'_>) {
         if !change.state.supports(Feature::ScaledRollbacks) {

@@ -19,6 +19,7 @@ mod retries;
 mod returns;
 mod risks;
 mod rollbacks;
+mod scaling;
 mod stopping;
 mod undo;
 mod untouched;

@@ -334,6 +334,18 @@ fn release_is_not_blamed_for_a_failure_on_a_node_that_has_restarted() {
 }
 
 #[test]
+fn scaling_during_a_rehearsal_applies_to_its_release() {
+    let mut world = production();
+    let job = deploy_for_rehearsal(&mut world, RehearsalOrder::default());
+    reach(&mut world, job, RehearsalStage::VisitingBefore);
+
+    world.apply(&requests::scale(&world, DEFAULT, 3)).unwrap();
+    let release = finish(&mut world, job).release.unwrap();
+
+    assert_eq!(application(&world, DEFAULT).versions[&release].quantity(&super::type_name("web")), 3);
+}
+
+#[test]
 fn rehearsal_ends_at_its_time_limit() {
     let mut world = production();
     let job =
