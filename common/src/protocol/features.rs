@@ -226,6 +226,7 @@ features! {
         ServerRestarts: "restarting a managed server",
         RequiredPasses: "rehearsals in which no page has worked, and repositories that require a pass",
         ScaledPendingReleases: "scaling a release that is being deployed",
+        PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
     ],
 }
 

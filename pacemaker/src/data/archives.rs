@@ -120,6 +120,7 @@ impl Archiver {
         let outcome = match replica.read(|state| archive_goal(state, application, service, now)) {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+            Some(ArchiveGoal::Discard) => self.runner.record_event(&key, ArchiveEvent::Discarded).await,
             Some(ArchiveGoal::Release) => self.release(task).await,
             Some(ArchiveGoal::Archive) => self.run_round(task).await,
         };

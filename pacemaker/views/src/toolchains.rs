@@ -7,7 +7,7 @@ use common::application::{PrepareSpec, RuntimeSpec, VersionSpec};
 use common::time::Timestamp;
 use common::toolchain::{OpenTools, Tool, ToolSpec, Toolchain, range};
 use pacemaker_core::State;
-use pacemaker_core::lookups::previews::preview_source;
+use pacemaker_core::lookups::previews::original_of;
 use pacemaker_core::lookups::suitable_nodes;
 use pacemaker_core::records::applications::{Application, Version};
 
@@ -26,9 +26,7 @@ pub(crate) enum Inheritance {
 pub(crate) fn tool_baseline<'a>(state: &'a State, application: &'a Application) -> Option<&'a Version> {
     let last_release =
         |application: &'a Application| application.versions.get(&application.current.or(application.previous)?);
-    last_release(application).or_else(|| {
-        last_release(preview_source(state, application).filter(|original| original.name == application.name)?)
-    })
+    last_release(application).or_else(|| last_release(original_of(state, application)?))
 }
 
 /// Completes the tools of a manifest, given the tools of the release `before`. Returns the tools that the manifest

@@ -69,10 +69,16 @@ pub enum ArchiveEvent {
     Indexed(BackupLocation),
     /// The index has these chains, which go further than the chains in the state.
     Found(Vec<Chain>),
+    /// All chains are dropped, because the service must not have an archive.
+    Discarded,
 }
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
+        if *self.event == ArchiveEvent::Discarded {
+            return Some(Feature::PreviewsWithoutBackups);
+        }
+
         let uses_index = matches!(*self.event, ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_));
         Some(if uses_index { Feature::ArchiveIndex } else { Feature::Archives })
     }
@@ -85,7 +91,7 @@ impl LogCommand for RecordArchive {
         let file = match &*self.event {
             ArchiveEvent::Base { chain, .. } => chain.files.first(),
             ArchiveEvent::Log { file, .. } => Some(file),
-            ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) => None,
+            ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) | ArchiveEvent::Discarded => None,
             ArchiveEvent::Indexed(location) => {
                 buckets::record_object(change.state, location);
                 None
@@ -167,6 +173,12 @@ fn record_event(archive: &mut Archive, event: &ArchiveEvent, now: Timestamp) {
             archive.head = None;
         }
         ArchiveEvent::Found(_) => {}
+        ArchiveEvent::Discarded => {
+            archive.chains.clear();
+            archive.head = None;
+            archive.gap = None;
+            archive.failure = None;
+        }
         ArchiveEvent::Status(failure) => {
             archive.failure = failure.as_deref().map(truncate_message);
         }

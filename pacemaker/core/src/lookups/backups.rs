@@ -5,7 +5,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 
 use crate::lookups::credentials::all_credentials;
-use crate::lookups::{copies, data_owners, losses, service_kinds};
+use crate::lookups::{copies, data_owners, losses, previews, service_kinds};
 use crate::records::applications::{Application, Version};
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::outcome::Rejection;
@@ -60,6 +60,11 @@ pub fn can_back_up(state: &State, id: ApplicationId, service: &ServiceName) -> b
             && copies::check_backed_up(state, application, service).is_ok()
             && losses::check_not_lost(state, application, service).is_ok()
     })
+}
+
+/// True if the backups of the cluster include the data of a service.
+pub fn is_backed_up_with_cluster(state: &State, application: &Application, service: &ServiceName) -> bool {
+    can_back_up(state, application.id, service) && !previews::is_disposable(state, application)
 }
 
 /// The services whose data can be copied. The list is used from its end, so databases come last in order to be

@@ -18,6 +18,19 @@ pub fn preview_source<'a>(state: &'a State, application: &Application) -> Option
     state.applications.get(&ApplicationId(tag.as_u64()?))
 }
 
+/// The application whose pull request `application` runs. Users can deploy other applications next to a preview.
+pub fn original_of<'a>(state: &'a State, application: &Application) -> Option<&'a Application> {
+    preview_source(state, application).filter(|original| original.name == application.name)
+}
+
+/// True for a preview, which has no archive and no scheduled backups: they could keep data from before its scrubbing,
+/// and the preview is deleted with its pull request anyway. A protected application is never deleted like that.
+pub fn is_disposable(state: &State, application: &Application) -> bool {
+    state.supports(Feature::PreviewsWithoutBackups)
+        && application.protection.is_none()
+        && original_of(state, application).is_some()
+}
+
 /// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.
 pub fn home_workspace<'a>(state: &'a State, application: &Application) -> Option<&'a Workspace> {
     state.workspaces.get(&home_of(state, application.workspace))

@@ -7,7 +7,7 @@ use common::time::{Span, Timestamp};
 
 use crate::data::backups::nightly;
 use crate::lookups::managed_servers::{self, ServerState};
-use crate::lookups::{losses, service_kinds};
+use crate::lookups::{losses, previews, service_kinds};
 use crate::state::State;
 
 /// The age of a server at which its archive begins. A younger server is usually busy with migrations or an import.
@@ -20,6 +20,8 @@ pub enum ArchiveGoal {
     Archive,
     /// Let the server delete it, because backups are turned off.
     Release,
+    /// Delete what was archived, because the server belongs to a preview.
+    Discard,
     /// Nothing for now: the server is new, or is not running with its data.
     Wait,
 }
@@ -53,6 +55,10 @@ pub fn archive_goal(
     let owner = state.applications.get(&application)?;
     let server = state.server_of(application, service)?;
     let backups = owner.backups.get(service);
+    let has_archive = backups.is_some_and(|backups| !backups.archive.chains.is_empty());
+    if has_archive && previews::is_disposable(state, owner) {
+        return Some(ArchiveGoal::Discard);
+    }
 
     let is_settled = server.versions.values().any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
         || backups.is_some_and(|backups| backups.plan.is_some() || !backups.archive.is_blank());

@@ -19,8 +19,8 @@ use crate::data::backups::plans::{self, backups_mut};
 use crate::data::jobs::{begin_data_job, job_of_order};
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::copies;
 use crate::lookups::service_kinds::check_service;
+use crate::lookups::{copies, previews};
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -179,13 +179,15 @@ pub fn archive_view(
     let blank = Archive::default();
     let archive = owner.backups.get(service).map_or(&blank, |backups| &backups.archive);
     let goal = archive_goal(state, application, service, now);
-    let mut windows = windows(archive);
+    let is_preview = previews::is_disposable(state, owner);
+    let mut windows = if is_preview { Vec::new() } else { windows(archive) };
     if let Some(last) = windows.last_mut() {
         last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
     }
 
     // The view includes this reason only if the archive has no window.
     let reason = match goal {
+        _ if is_preview => "a preview has no archive",
         None if !state.supports(Feature::Archives) => "upgrade all pacemakers first",
         None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
         None => "only a PostgreSQL server that the cluster runs has an archive",

@@ -7,7 +7,7 @@ use common::protocol::Feature;
 use common::suggestions::QUEUE_SERVICE;
 
 use crate::limits::BACKUPS_KEPT;
-use crate::lookups::{copies, service_kinds};
+use crate::lookups::{copies, previews, service_kinds};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::state::State;
@@ -22,7 +22,7 @@ pub(crate) fn plan_or_nightly(backups: &Backups) -> Option<BackupPlan> {
 /// The schedule in force for a service. A Redis has no nightly backups, because most are caches, unless its name says
 /// that it holds tasks.
 pub fn schedule_of(state: &State, application: &Application, service: &ServiceName) -> Option<BackupPlan> {
-    if application.copy_of.is_some() {
+    if application.copy_of.is_some() || previews::is_disposable(state, application) {
         return None;
     }
 

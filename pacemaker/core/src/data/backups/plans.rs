@@ -12,7 +12,7 @@ use crate::limits::{
     BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT, PROTECTED_PERIOD, RECENT_BACKUP,
 };
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::copies;
+use crate::lookups::{copies, previews};
 use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -40,6 +40,10 @@ impl LogCommand for PlanBackups {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         copies::check_backed_up(change.state, application, &self.service)?;
+        if self.plan.is_some() && previews::is_disposable(change.state, application) {
+            let reason = "a preview has no scheduled backups, because it is deleted with its pull request";
+            return Err(RejectionCode::Invalid.with(reason));
+        }
 
         let keep_range = 1..=BACKUPS_MAX;
         if self.plan.is_some_and(|plan| plan.hours == 0 || !keep_range.contains(&plan.keep)) {

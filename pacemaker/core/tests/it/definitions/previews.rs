@@ -3,15 +3,19 @@
 use common::api::workspaces::WorkspaceChange;
 use common::job::JobState;
 use common::rights::UserRole;
+use common::time::Span;
 use common::workspace::WorkspaceLimits;
-use pacemaker_core::command::{ChangeWorkspace, Command, LimitWorkspace, RejectionCode, Restart};
+use pacemaker_core::command::{BackUpSet, ChangeWorkspace, Command, LimitWorkspace, RejectionCode, Restart};
 use pacemaker_core::records::users::{Grant, Scope};
 use pacemaker_core::users::rights::{self, Rights};
+use pacemaker_views::data::backups::cluster::due_before_cluster_backup;
+use pacemaker_views::data::backups::nightly::due_nightly;
+use pacemaker_views::data::backups::replaced::expired_backups;
 
 use super::generators::SECRET;
 use super::{
-    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes, requests, run, stub,
-    submit, world_with,
+    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes, requests, run,
+    serve_until, stub, submit, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -131,4 +135,34 @@ fn unscrubbed_preview_refuses_one_off_commands_of_users() {
     let refusal = world.apply(&command).unwrap_err();
 
     assert!(refusal.message.contains("until its data is scrubbed"), "{refusal}");
+}
+
+#[test]
+fn preview_gets_no_scheduled_backups() {
+    let (world, _) = scrub(Behaviour::Good);
+    let later = world.now.after(Span::seconds(48 * 3_600));
+
+    let nightly = Vec::from_iter(due_nightly(&world.state, later, 0).into_iter().map(|(id, _)| id));
+
+    let original = application(&world, DEFAULT).id;
+    assert_eq!(nightly, [original]);
+    assert_eq!(due_before_cluster_backup(&world.state, later), [original]);
+}
+
+#[test]
+fn earlier_scheduled_backups_of_a_preview_are_deleted_but_requested_backups_stay() {
+    let (mut world, _) = scrub(Behaviour::Good);
+    let [original, preview] = [DEFAULT, PREVIEW].map(|workspace| application(&world, workspace).id);
+    for (id, is_for_cluster) in [(original, true), (preview, true), (preview, false)] {
+        world.apply(&Command::BackUpSet(BackUpSet { application: id, is_for_cluster })).unwrap();
+        serve_until(&mut world, |world| world.state.applications()[&id].orders().next().is_none());
+    }
+
+    let expired = expired_backups(&world.state, world.now);
+
+    let [deletion] = &expired[..] else { panic!("{expired:?}") };
+    let backups = &application(&world, PREVIEW).backups[&deletion.service].kept;
+    let deleted = backups.iter().find(|backup| backup.number == deletion.number).unwrap();
+    assert_eq!(deletion.application, preview);
+    assert!(deleted.set.unwrap().is_for_cluster);
 }

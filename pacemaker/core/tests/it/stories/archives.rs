@@ -1,10 +1,17 @@
 //! Archives of the write-ahead log: they stay small, keep their files, and outlive the machine of their server.
 
+use std::collections::BTreeMap;
+
 use common::api::recovery::ArchiveView;
+use common::api::services::BackupPlan;
 use common::digest::Digest;
+use common::id::WorkspaceStub;
 use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode};
+use common::workspace::PREVIEW_OF;
+use pacemaker_core::command::{
+    Command, CreateWorkspace, Deploy, OrderRecovery, PlanBackups, RecordArchive, RecordRecovery, RejectionCode,
+};
 use pacemaker_core::data::archives::plans::{ArchiveGoal, archive_goal};
 use pacemaker_core::data::archives::{ArchiveEvent, recovery};
 use pacemaker_core::data::backups::{self, BackupTask};
@@ -204,4 +211,51 @@ fn limit_on_files_drops_nothing_from_a_protected_archive() {
     }
 
     assert!(archive(&world).files().count() > ARCHIVE_FILES_MAX);
+}
+
+#[test]
+fn preview_has_no_archive_and_its_earlier_archive_is_dropped() {
+    let mut world = running_world(9);
+    let stub: WorkspaceStub = "shop-pr-7".parse().unwrap();
+    let tags = BTreeMap::from([(PREVIEW_OF.to_owned(), SHOP.0.into())]);
+    let workspace = CreateWorkspace { name: "preview".to_owned(), stub: stub.clone(), tags };
+    world.apply(&Command::CreateWorkspace(workspace)).unwrap();
+    let original = world.state.current_version_of(SHOP).unwrap().clone();
+    let deploy = Deploy {
+        workspace: stub.clone(),
+        spec: original.spec.clone(),
+        manifest: String::new(),
+        source: original.source.digest,
+        promote: true,
+        cron_key: None,
+        revision: None,
+        origin: None,
+        package: None,
+        settings_of: None,
+        secrets: BTreeMap::new(),
+        backs_up: false,
+    };
+    world.apply(&Command::Deploy(deploy)).unwrap();
+    lead_for(&mut world, 10_000);
+    let preview = world.state.deployed_to(&stub, &original.spec.application).unwrap().id;
+    let goal = |world: &World, id| archive_goal(&world.state, id, &name(), world.now.after(Span::seconds(3_600)));
+    let record = |event| Command::RecordArchive(RecordArchive { application: preview, service: name(), event });
+
+    assert_eq!(goal(&world, SHOP), Some(ArchiveGoal::Archive));
+    assert_eq!(goal(&world, preview), Some(ArchiveGoal::Release));
+    let plan = PlanBackups { application: preview, service: name(), plan: Some(BackupPlan { hours: 1, keep: 1 }) };
+    assert_eq!(world.apply(&Command::PlanBackups(plan)).unwrap_err().code, RejectionCode::Invalid);
+
+    let (file, head) = store_file(&mut world, "unscrubbed");
+    let digest = file.content.digest.clone();
+    let chain = Chain { major: 15, database: "shop".to_owned(), files: vec![file], unmerged: 0 };
+    world.apply(&record(Box::new(ArchiveEvent::Base { chain, head }))).unwrap();
+    let order = OrderRecovery { application: preview, service: name(), to: world.now };
+    let refusal = world.apply(&Command::OrderRecovery(order)).unwrap_err();
+    assert!(refusal.message.contains("a preview has no archive"), "{refusal}");
+    assert_eq!(goal(&world, preview), Some(ArchiveGoal::Discard));
+
+    world.apply(&record(Box::new(ArchiveEvent::Discarded))).unwrap();
+    assert!(!referenced_packages(&world.state).contains(&digest));
+    assert_eq!(goal(&world, preview), Some(ArchiveGoal::Release));
 }

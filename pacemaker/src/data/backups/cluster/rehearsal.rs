@@ -45,7 +45,7 @@ pub struct ServiceOutcome {
     pub source: Option<String>,
     /// The time of that copy's data.
     pub at: Option<Timestamp>,
-    /// False for a service of which the cluster cannot make backups, such as an S3 bucket.
+    /// False for a service that the cluster does not back up, such as an S3 bucket or the database of a preview.
     pub can_have_backups: bool,
     /// The newer copies that are missing or damaged.
     pub lost: Vec<String>,
@@ -195,7 +195,7 @@ impl OpenedBackup<'_> {
             name: service.clone(),
             source: None,
             at: None,
-            can_have_backups: backups::can_back_up(self.backup.state.state(), application.id, service),
+            can_have_backups: backups::is_backed_up_with_cluster(self.backup.state.state(), application, service),
             lost: Vec::new(),
         };
 

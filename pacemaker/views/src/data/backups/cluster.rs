@@ -97,7 +97,7 @@ pub fn due_before_cluster_backup(state: &State, now: Timestamp) -> Vec<Applicati
         .values()
         .filter(|application| {
             application.services.iter().any(|service| {
-                backups::can_back_up(state, application.id, &service.name)
+                backups::is_backed_up_with_cluster(state, application, &service.name)
                     && takeovers::silent_machine(state, application, &service.name).is_none()
                     && !copies_of(state, application, &service.name).iter().any(is_fresh)
             })

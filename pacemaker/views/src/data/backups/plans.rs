@@ -5,7 +5,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly;
-use pacemaker_core::lookups::{data_owners, losses};
+use pacemaker_core::lookups::{data_owners, losses, previews};
 use pacemaker_core::records::backups::{Backup, Backups, POINT_AUTHOR};
 
 /// The services that need a scheduled backup now.
@@ -13,6 +13,7 @@ pub fn due_backups(state: &State, now: Timestamp) -> Vec<(ApplicationId, Service
     nightly::all_backups(state)
         .filter(|(application, service, backups)| {
             is_due(backups, now)
+                && !previews::is_disposable(state, application)
                 && !data_owners::is_moving(state, application, service)
                 && losses::check_not_lost(state, application, service).is_ok()
         })

@@ -5,16 +5,19 @@ use pacemaker_core::State;
 use pacemaker_core::command::DeleteBackup;
 use pacemaker_core::data::backups::nightly;
 use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::previews;
+use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::orders::BackupOrder;
 
-/// Replaced data that has been kept long enough.
+/// Replaced data that has been kept long enough, and the scheduled backups that a preview has from an earlier format.
 pub fn expired_backups(state: &State, now: Timestamp) -> Vec<DeleteBackup> {
     nightly::all_backups(state)
         .flat_map(|(application, service, backups)| {
-            let expired = backups
-                .kept
-                .iter()
-                .filter(|backup| backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now));
+            let is_disposable = previews::is_disposable(state, application);
+            let expired = backups.kept.iter().filter(move |backup| {
+                let is_old = backup.expires.is_some_and(|at| at <= now);
+                backup.left_on.is_none() && (is_old || (is_disposable && is_scheduled(backup)))
+            });
             expired.map(|backup| DeleteBackup {
                 application: application.id,
                 service: service.clone(),
@@ -22,6 +25,12 @@ pub fn expired_backups(state: &State, now: Timestamp) -> Vec<DeleteBackup> {
             })
         })
         .collect()
+}
+
+/// True for a backup that the cluster has made by itself, on a schedule or for its own backup.
+fn is_scheduled(backup: &Backup) -> bool {
+    let is_plain = backup.requested_by.is_none() && backup.occasion.is_none() && backup.expires.is_none();
+    backup.set.map_or(is_plain, |set| set.is_for_cluster)
 }
 
 /// Data next to the live data that must be deleted, with the orders that put it there.

@@ -1,7 +1,7 @@
 //! Services that a restore of the cluster would need, but that have no copy in the bucket yet.
 //!
 //! The status reports them, and the leader backs them up. `pm cluster backup --check` misses the same services: those
-//! that can be backed up (`backups::can_back_up`), and have no usable copy.
+//! that are backed up with the cluster (`backups::is_backed_up_with_cluster`), and have no usable copy.
 
 use common::api::services::OrderView;
 use common::id::{ApplicationId, ServiceName};
@@ -86,7 +86,7 @@ fn needed_services<'a>(state: &'a State, application: &'a Application) -> impl I
         .services
         .iter()
         .map(|service| &service.name)
-        .filter(move |service| backups::can_back_up(state, application.id, service))
+        .filter(move |service| backups::is_backed_up_with_cluster(state, application, service))
 }
 
 fn is_in_bucket(state: &State, application: &Application, service: &ServiceName) -> bool {

@@ -7,11 +7,12 @@
 
 use common::api::applications::ServiceView;
 use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
-use common::api::services::RestoreRequest;
+use common::api::services::{RESTORE, RestoreRequest};
 use common::api::{ApplicationView, NoQuery};
 use common::data_ages::{self, DataAge, DataRole};
 use common::size::ByteSize;
 use common::time::Timestamp;
+use common::workspace::PREVIEW_OF;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::ACTION;
@@ -51,6 +52,36 @@ async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
     Ok(())
 }
 
+/// Gives up the lost data of previews, which have no scheduled backups. Otherwise, no restore would ever be complete.
+async fn start_previews_empty(connection: &Connection) -> CommandResult {
+    let client = &connection.client;
+    let (applications, workspaces) =
+        tokio::try_join!(client.applications(None, None), client.workspaces()).map_err(connection.failed(ACTION))?;
+
+    for application in &applications {
+        let is_preview = workspaces
+            .iter()
+            .any(|workspace| workspace.stub == application.workspace && workspace.tags.contains_key(PREVIEW_OF));
+        if !is_preview {
+            continue;
+        }
+
+        for service in &application.services {
+            if !is_lost(service) || service.sources().next().is_some() {
+                continue;
+            }
+            let request = RestoreRequest { empty: true, ..RestoreRequest::default() };
+            connection.change(&RESTORE, (application.id, service.name.clone()), &request, ACTION).await?;
+            connection.inform(&format!(
+                "notice: `{}` of the preview in `{}` starts empty, because previews are not backed up",
+                service.name, application.workspace
+            ));
+        }
+    }
+
+    Ok(())
+}
+
 /// Restores every service whose data is missing, in a cluster whose backup was made at `backup_time`. Returns false if
 /// a service could not be restored.
 pub(super) async fn restore_missing(
@@ -64,6 +95,7 @@ pub(super) async fn restore_missing(
         ago(backup_time)
     ));
     wait_for_earlier_run(connection).await?;
+    start_previews_empty(connection).await?;
 
     let client = &connection.client;
     let (applications, objects) =

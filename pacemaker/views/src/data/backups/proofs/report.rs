@@ -10,6 +10,7 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly::schedule_of;
 use pacemaker_core::lookups::copies::copies_of;
+use pacemaker_core::lookups::previews::is_disposable;
 use pacemaker_core::lookups::rehearsals::is_copy;
 use pacemaker_core::lookups::service_kinds::kind_by_name;
 use pacemaker_core::procedures::rehearsing::checks::check_possible;
@@ -24,6 +25,7 @@ pub fn recovery_report(state: &State, applications: &[ApplicationId], now: Times
         .iter()
         .filter_map(|id| state.applications().get(id))
         .filter(|application| application.serves.is_none() && !is_copy(state, application))
+        .filter(|application| !is_disposable(state, application))
         .filter_map(|application| recovery_of(state, application, now))
         .collect();
     rows.sort_by(|left, right| (&left.workspace, &left.name).cmp(&(&right.workspace, &right.name)));
