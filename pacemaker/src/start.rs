@@ -317,7 +317,7 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(TestRestores(backups.clone()));
 
     if let Some(writer) = api.backup_writer() {
-        let scheduled = ScheduledBackups { writer, runner: backups.clone() };
+        let scheduled = ScheduledBackups::new(writer, backups.clone());
         duties.start(BackupsAfterChanges(scheduled.clone()));
         duties.start(scheduled);
     }

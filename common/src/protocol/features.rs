@@ -227,6 +227,7 @@ features! {
         RequiredPasses: "rehearsals in which no page has worked, and repositories that require a pass",
         ScaledPendingReleases: "scaling a release that is being deployed",
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
+        GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
     ],
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Each machine is a `pm agent` of its own on a port of this machine; nothing here needs root.
 
+mod backups;
 mod databases;
 mod pushes;
 mod recovery;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 
 use anyhow::{Result, anyhow};
 use futures_util::TryFutureExt as _;
@@ -28,6 +29,12 @@ async fn serve(root: &Path) -> Result<SocketAddr> {
 
 /// Like `serve`, but at the given address of this machine.
 pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAddr> {
+    Ok(serve_and_report(root, address).await?.0)
+}
+
+/// Like `serve_at`, but also reports the path of each `GET` request.
+pub(crate) async fn serve_and_report(root: &Path, address: Ipv4Addr) -> Result<(SocketAddr, mpsc::Receiver<String>)> {
+    let (sender, downloads) = mpsc::channel();
     let files = FileSystem::new(root).map_err(|error| anyhow!("{error:?}"))?;
     let mut service = S3ServiceBuilder::new(files);
     service.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET));
@@ -39,9 +46,14 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
     tokio::spawn(async move {
         while let Ok((connection, _)) = listener.accept().await {
             let service = service.clone();
+            let sender = sender.clone();
             // The bucket `versioned` responds like a bucket that keeps versions. `like-r2` does so only for writes.
             let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
                 let path = request.uri().path();
+                if request.method() == hyper::Method::GET {
+                    // Most tests have dropped the receiver.
+                    drop(sender.send(path.to_owned()));
+                }
                 let is_r2_write = path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
                 let version = if path.starts_with("/versioned/") || is_r2_write { "4" } else { "null" };
                 hyper::service::Service::call(&service, request).map_ok(move |mut response| {
@@ -57,11 +69,11 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
         }
     });
 
-    Ok(address)
+    Ok((address, downloads))
 }
 
 /// An application whose directory has one file with the number of its starts.
-fn counter_app() -> Result<TestApp> {
+pub(crate) fn counter_app() -> Result<TestApp> {
     let site = TestApp::site("shop", "ready")?;
     let manifest = r#"
 manifest: {format: 1}
@@ -80,7 +92,7 @@ services:
 }
 
 /// The files below a directory.
-fn files(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

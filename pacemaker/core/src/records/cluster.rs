@@ -99,6 +99,9 @@ pub struct ClusterBackups {
     pub order: Option<u64>,
     /// When and why the last attempt failed.
     pub failure: Option<(Timestamp, String)>,
+    /// The number of attempts in a row that have made a backup, but an incomplete or faulty one.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub fault_count: u32,
     /// The backups, oldest first.
     pub kept: Vec<ClusterBackup>,
     /// The backups that followed changes since the last backup in `kept`.

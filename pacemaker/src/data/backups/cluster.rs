@@ -20,6 +20,7 @@ mod read;
 pub(crate) mod recent;
 mod rehearsal;
 mod schedule;
+mod verified;
 mod write;
 
 use std::collections::BTreeSet;

@@ -19,7 +19,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// The shortest time between two scheduled backups, and the pause after a failure. Each backup includes all services.
+/// The shortest time between two scheduled backups, and the first delay after a failure.
 pub const INTERVAL_MIN: Span = Span::seconds(3600);
 
 /// Orders a backup into the bucket.
@@ -161,13 +161,27 @@ impl LogCommand for RecordClusterBackup {
                 let is_new = buckets::record_object(change.state, &location);
                 if is_new {
                     add_backup(&mut change.state.cluster_backups, backup, is_scheduled, now);
+                    count_fault(change.state);
                 }
             }
-            Err(reason) => change.state.cluster_backups.failure = Some((now, truncate_message(reason))),
+            Err(reason) => {
+                change.state.cluster_backups.failure = Some((now, truncate_message(reason)));
+                change.state.cluster_backups.fault_count = 0;
+            }
         }
 
         Ok(Outcome::Done)
     }
+}
+
+/// Counts the backup that was just added if it has a fault, and otherwise resets the count.
+fn count_fault(state: &mut State) {
+    if !state.supports(Feature::GrowingBackupDelays) {
+        return;
+    }
+
+    let backups = &mut state.cluster_backups;
+    backups.fault_count = if backups.failure.is_some() { backups.fault_count.saturating_add(1) } else { 0 };
 }
 
 /// Adds a new backup, and drops the backups that it replaces. An incomplete or faulty backup also counts as a failure.
@@ -180,7 +194,7 @@ fn add_backup(backups: &mut ClusterBackups, backup: &ClusterBackup, is_scheduled
     };
     backups.failure = failure.map(|reason| (now, reason));
 
-    // Hourly attempts after a fault must not displace the backups of a week.
+    // The attempts after a fault must not displace the backups of a week.
     backups.kept.pop_if(|last| last.fault.is_some());
     // Neither must the early backups that new applications cause: each replaces the early backup before it.
     if is_scheduled

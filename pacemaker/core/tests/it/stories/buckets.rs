@@ -280,8 +280,10 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     assert_eq!(abandoned_keys(&world), ["day-1"]);
     assert_eq!(problems_of_backups(&world.state, world.now), [""; 0]);
 
-    for hour in 1..=9 {
-        record(&mut world, Ok(format!("faulty-{hour}")));
+    for (attempt, hours) in [1, 2, 4, 8, 16, 24, 24].into_iter().enumerate() {
+        record(&mut world, Ok(format!("faulty-{attempt}")));
+        assert!(!is_cluster_backup_due(&world.state, world.now.after(Span::seconds(hours * 3600 - 1))));
+        assert!(is_cluster_backup_due(&world.state, world.now.after(Span::seconds(hours * 3600))));
     }
     assert_eq!(world.state.cluster_backups().kept[0].object, "day-3");
     assert!(format!("{:?}", alerts::alerts(&world.state, world.now)).contains("a dump is damaged"));
@@ -300,6 +302,7 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     }
     let kept = format!("{:?}", world.state.cluster_backups().kept);
     assert_eq!(kept.matches("early-").count(), 1);
+    assert_eq!(world.state.cluster_backups().fault_count, 0);
 }
 
 /// S2

@@ -12,6 +12,7 @@ use pacemaker_raft::thread::spawn_blocking;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::read::{BackupError, ClusterBackup, read_index};
+use super::verified::VerifiedObjects;
 use super::write::{head, package_file, tail};
 use super::{BackupIndex, WHOLE_FORMAT};
 use crate::auth::authority::Authority;
@@ -70,17 +71,19 @@ impl OpenedBackup<'_> {
     }
 
     /// Reads the packages next to the archive, and returns the objects of the packages that are lost.
-    pub(super) async fn verify_packages(&mut self) -> io::Result<BTreeSet<String>> {
+    pub(super) async fn verify_packages(&mut self, verified: &VerifiedObjects) -> io::Result<BTreeSet<String>> {
+        let bucket = self.current_bucket();
         let store = self.current_store()?;
         let mut lost = BTreeSet::new();
 
         for (object, package) in self.package_objects() {
-            match store.verify(&object, &package).await {
+            let result = verified.verify(bucket, &object, store.verify(&object, &package)).await;
+            match result {
                 Err(error) if is_lost(&error) => {
                     lost.insert(object);
                     self.backup.missing.insert(package.digest);
                 }
-                verified => verified?,
+                result => result?,
             }
         }
 
@@ -111,11 +114,15 @@ impl OpenedBackup<'_> {
         Ok(store)
     }
 
+    fn current_bucket(&self) -> u32 {
+        self.backup.state.state().buckets().current.unwrap_or_default()
+    }
+
     /// The bucket that has the archive.
     fn current_store(&self) -> io::Result<BucketStore> {
         match self.bucket {
             Some(bucket) => self.connect(bucket),
-            None => self.store(self.backup.state.state().buckets().current.unwrap_or_default()),
+            None => self.store(self.current_bucket()),
         }
     }
 

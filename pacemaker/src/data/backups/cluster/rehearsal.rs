@@ -20,6 +20,7 @@ use pacemaker_core::records::users::Scope;
 use serde::Serialize;
 
 use super::fetch::OpenedBackup;
+use super::verified::VerifiedObjects;
 use crate::data::archives::index::{index_object, read_chains};
 use crate::data::bucket::is_lost;
 
@@ -94,6 +95,11 @@ impl OpenedBackup<'_> {
     /// # Errors
     /// If a bucket cannot be reached.
     pub async fn rehearse(&self) -> io::Result<Vec<ApplicationOutcome>> {
+        self.rehearse_except(&VerifiedObjects::default()).await
+    }
+
+    /// Like [`rehearse`](Self::rehearse), but does not read the objects that are already `verified`.
+    pub(super) async fn rehearse_except(&self, verified: &VerifiedObjects) -> io::Result<Vec<ApplicationOutcome>> {
         let state = self.backup.state.state();
 
         let mut later_backups = Vec::new();
@@ -110,10 +116,10 @@ impl OpenedBackup<'_> {
                 if [ATTACHED, PARAMETERS].contains(&service.plugin.as_str()) {
                     continue;
                 }
-                let mut outcome = self.outcome(application, &service.name, &later_backups).await?;
+                let mut outcome = self.outcome(application, &service.name, &later_backups, verified).await?;
                 // A running cluster merges the files of an archive and deletes the parts, so a loss is checked twice.
                 if !outcome.lost.is_empty() {
-                    outcome = self.outcome(application, &service.name, &later_backups).await?;
+                    outcome = self.outcome(application, &service.name, &later_backups, verified).await?;
                 }
                 services.push(outcome);
             }
@@ -190,6 +196,7 @@ impl OpenedBackup<'_> {
         application: &Application,
         service: &ServiceName,
         later_backups: &[UnknownBackup],
+        verified: &VerifiedObjects,
     ) -> io::Result<ServiceOutcome> {
         let mut outcome = ServiceOutcome {
             name: service.clone(),
@@ -200,7 +207,7 @@ impl OpenedBackup<'_> {
         };
 
         for source in self.sources(application, service, later_backups).await? {
-            match self.verify(&source.data).await {
+            match self.verify(&source.data, verified).await {
                 Ok(()) => {
                     outcome.source = Some(source.name);
                     outcome.at = Some(source.at);
@@ -214,18 +221,19 @@ impl OpenedBackup<'_> {
         Ok(outcome)
     }
 
-    async fn verify(&self, data: &SourceData) -> io::Result<()> {
+    async fn verify(&self, data: &SourceData, verified: &VerifiedObjects) -> io::Result<()> {
         let files = match data {
             SourceData::Files(files) => files,
             SourceData::Later { bucket, object } => {
-                return self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await;
+                let read = async { self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await };
+                return verified.verify(*bucket, object, read).await;
             }
         };
 
         let packages = self.backup.state.state().packages();
         for Backup { place, content, .. } in files {
             if let BackupLocation::Bucket { number, key } = place {
-                self.store(*number)?.verify(key, content).await?;
+                verified.verify(*number, key, self.store(*number)?.verify(key, content)).await?;
             } else if !packages.contains_key(&content.digest) || self.backup.missing.contains(&content.digest) {
                 return Err(io::ErrorKind::NotFound.into());
             }

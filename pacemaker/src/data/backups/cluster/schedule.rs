@@ -22,6 +22,7 @@ use pacemaker_views::data::backups::cluster::{due_before_cluster_backup, is_clus
 use super::fetch::{OpenedBackup, index_of, read_archive};
 use super::keys;
 use super::read::BackupError;
+use super::verified::VerifiedObjects;
 use super::write::{BackupWriter, Snapshot, head, tail};
 use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES_DIRECTORY, archive_object, folder, is_archive};
 use crate::data::BackupRunner;
@@ -39,8 +40,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Makes the backups that were ordered or scheduled.
 #[derive(Clone, Debug)]
 pub(crate) struct ScheduledBackups {
-    pub(crate) writer: BackupWriter,
-    pub(crate) runner: BackupRunner,
+    writer: BackupWriter,
+    pub(super) runner: BackupRunner,
+    verified: VerifiedObjects,
 }
 
 /// The parts of a backup that are verified after its upload.
@@ -102,10 +104,21 @@ impl Duty for ScheduledBackups {
 }
 
 impl ScheduledBackups {
+    pub(crate) fn new(writer: BackupWriter, runner: BackupRunner) -> Self {
+        Self { writer, runner, verified: VerifiedObjects::default() }
+    }
+
     async fn back_up_everything(&self) -> io::Result<ClusterBackup> {
         // The backups of the services need the key too, and may take an hour.
         let BackupTarget { store, cluster, key, .. } = self.open_target()?;
         keys::renew(&store, &cluster, &key).await?;
+
+        // Providers bill downloads. So while a fault lasts, what has passed is read only as often as the schedule says.
+        let trusted_for = self.writer.replica.read(|state| {
+            let backups = state.cluster_backups();
+            if backups.failure.is_some() { backups.every } else { None }
+        });
+        self.verified.forget_older_than(trusted_for.unwrap_or(Span(0)));
 
         self.back_up_services().await;
         self.upload(BackupCheck::Everything).await
@@ -144,18 +157,19 @@ impl ScheduledBackups {
 
     /// Writes a backup, and checks it.
     pub(super) async fn upload(&self, check: BackupCheck) -> io::Result<ClusterBackup> {
-        let BackupTarget { bucket, store, cluster, key } = self.open_target()?;
-        keys::publish(&store, &cluster, &key).await?;
+        let target = self.open_target()?;
+        let BackupTarget { bucket, store, cluster, key } = &target;
+        keys::publish(store, cluster, key).await?;
         let shares_packages = self.writer.replica.read(|state| state.supports(Feature::CompleteClusterBackups));
 
-        let snapshot = self.writer.snapshot(AuthorityKey::Locked(key)).await?;
+        let snapshot = self.writer.snapshot(AuthorityKey::Locked(key.clone())).await?;
         let at = snapshot.index.at;
-        let object = archive_object(&cluster, at) + store.suffix();
+        let object = archive_object(cluster, at) + store.suffix();
 
-        let bytes = match store.list(&folder(&cluster)).await {
+        let bytes = match store.list(&folder(cluster)).await {
             Ok(objects) if shares_packages => {
                 let sizes = objects.into_iter().map(|object| (object.object, object.size)).collect();
-                self.upload_packages(&store, &cluster, snapshot, &sizes).await?
+                self.upload_packages(&target, snapshot, &sizes).await?
             }
             // A key that may not list the bucket can still write whole archives.
             Err(error) if shares_packages => {
@@ -166,7 +180,7 @@ impl ScheduledBackups {
         };
         let size = store.write(&object, bytes).await?.size;
 
-        let mut backup = match read_archive(&store, &object).await {
+        let mut backup = match read_archive(store, &object).await {
             Ok(backup) => backup,
             Err(error) => {
                 store.delete(&[object].into()).await?;
@@ -176,22 +190,22 @@ impl ScheduledBackups {
 
         let missing = backup.missing_packages();
         let checked = if shares_packages && check == BackupCheck::Everything {
-            self.check(&store, &mut backup).await
+            self.check(store, &mut backup).await
         } else {
             Ok(())
         };
         let fault = checked.err().map(|error| format!("its check found that {}", host::error_chain(&error)));
-        Ok(ClusterBackup { bucket, object, at, size, missing, fault })
+        Ok(ClusterBackup { bucket: *bucket, object, at, size, missing, fault })
     }
 
     /// Uploads the packages that are not among the `stored` objects, and returns the archive without them.
     async fn upload_packages(
         &self,
-        store: &BucketStore,
-        cluster: &str,
+        target: &BackupTarget,
         snapshot: Snapshot,
         stored: &BTreeMap<String, u64>,
     ) -> io::Result<Content> {
+        let BackupTarget { bucket, store, cluster, .. } = target;
         let Snapshot { mut index, state, packages } = snapshot;
         store.suffix().clone_into(&mut index.package_suffix);
 
@@ -204,6 +218,7 @@ impl ScheduledBackups {
                     missing.insert(package.digest);
                     continue;
                 };
+                self.verified.forget(*bucket, &object);
                 store.write(&object, bytes).await?;
             }
             index.packages.insert(package.digest);
@@ -218,7 +233,7 @@ impl ScheduledBackups {
         backup.check_signature(&self.writer.authority)?;
 
         let mut opened = OpenedBackup { backup, authority: &self.writer.authority, bucket: None };
-        let lost = opened.verify_packages().await?;
+        let lost = opened.verify_packages(&self.verified).await?;
         if !lost.is_empty() {
             // The next attempt uploads them again.
             store.delete(&lost).await?;
@@ -226,7 +241,7 @@ impl ScheduledBackups {
         }
 
         let includes_services = self.writer.replica.read(|state| state.cluster_backups().includes_services());
-        let outcomes = if includes_services { opened.rehearse().await? } else { Vec::new() };
+        let outcomes = if includes_services { opened.rehearse_except(&self.verified).await? } else { Vec::new() };
         let faults: Vec<String> = outcomes.iter().flat_map(ApplicationOutcome::faults).collect();
         if !faults.is_empty() {
             return Err(io::Error::other(faults.join(", and ")).into());

@@ -29,7 +29,7 @@ pub fn is_cluster_backup_due(state: &State, now: Timestamp) -> bool {
     }
 
     if let Some((failed_at, _)) = &backups.failure {
-        return now >= failed_at.after(INTERVAL_MIN);
+        return now >= failed_at.after(retry_delay(backups.fault_count).min(every));
     }
     let Some(last) = backups.kept.last() else {
         return true;
@@ -37,6 +37,13 @@ pub fn is_cluster_backup_due(state: &State, now: Timestamp) -> bool {
 
     let has_other_bucket = state.buckets().current.is_some_and(|bucket| bucket != last.bucket);
     now >= last.at.after(every) || has_other_bucket
+}
+
+/// The delay after a failure. It doubles while a fault lasts. An attempt that has made no backup at all does not count
+/// as a fault, so that a bucket gets a backup soon after an outage.
+const fn retry_delay(fault_count: u32) -> Span {
+    let factor = 2_u64.saturating_pow(fault_count.saturating_sub(1));
+    Span(INTERVAL_MIN.0.saturating_mul(factor))
 }
 
 /// The latest end of the pause, if the backups of a restored cluster are paused.
