@@ -2,6 +2,7 @@
 //!
 //! This module is pure: the pacemaker seals and opens the secrets.
 
+pub mod addresses;
 pub mod references;
 mod templates;
 

@@ -97,6 +97,8 @@ pub struct FetchError {
 impl FetchError {
     /// The code of a repository that refuses the credentials, or needs some.
     pub const ACCESS_REFUSED: &str = "repository_refused";
+    /// The code of a preview that waits for its own address of a database or queue.
+    pub const PREVIEW_HELD: &str = "preview_held";
 
     /// An error that has only a reason.
     pub fn new(why: impl Into<String>) -> Self {

@@ -45,7 +45,7 @@ use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
 use crate::duties::proofs::ScheduledProofs;
 use crate::duties::rebalancing::RebalanceDuty;
-use crate::duties::repositories::{AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches};
+use crate::duties::repositories::{AbandonedPreviews, HeldPreviews, OutdatedPreviews, Repositories, RepositoryWatches};
 use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
@@ -264,6 +264,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     duties.start(repositories.clone());
     duties.start(RepositoryWatches::new(repositories.clone()));
     duties.start(OutdatedPreviews(repositories.clone()));
+    duties.start(HeldPreviews(repositories.clone()));
     duties.start(AbandonedPreviews(repositories));
 
     start_data_duties(api, &mut duties);

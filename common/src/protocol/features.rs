@@ -228,6 +228,7 @@ features! {
         ScaledPendingReleases: "scaling a release that is being deployed",
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
+        HeldPreviews: "deploying a preview that was held back",
     ],
 }
 

@@ -5,6 +5,7 @@ mod connection;
 mod deploy_key;
 mod gitea;
 mod held;
+mod held_previews;
 mod rehearsals;
 mod scrubbing;
 mod workers;

@@ -5,7 +5,7 @@
 //! the refusal names the job. Such requests are not queued, because what the user saw when asking may have changed by
 //! the time their turn comes.
 
-pub(crate) mod checks;
+pub mod checks;
 pub mod delete;
 pub mod expiry;
 pub(crate) mod files;

@@ -39,7 +39,7 @@ use crate::context::ClusterContext;
 use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::DelegatedTask;
 
-pub(crate) use self::previews::{AbandonedPreviews, OutdatedPreviews};
+pub(crate) use self::previews::{AbandonedPreviews, HeldPreviews, OutdatedPreviews};
 pub(crate) use self::watch::RepositoryWatches;
 
 /// The name under which the secrets of a repository are sealed.

@@ -266,6 +266,7 @@ fn describe(code: RejectionCode) -> (StatusCode, &'static str) {
         RejectionCode::TokenNotFound => (NOT_FOUND, "There is no such token."),
         RejectionCode::ProtocolNotActive => (CONFLICT, "Not every pacemaker supports this yet."),
         RejectionCode::OnlyCopy => (CONFLICT, "The node has the only copy of some data."),
+        RejectionCode::PreviewHeld => (CONFLICT, "The preview would use a database or queue of production."),
         RejectionCode::DataLost => (CONFLICT, "The data of a service is missing."),
         RejectionCode::Invalid => (INVALID, "A value is not allowed."),
     }

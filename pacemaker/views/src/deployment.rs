@@ -35,6 +35,7 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::rehearsals::RehearsalOrder;
 use pacemaker_core::records::settings::Sealed;
 
+use crate::definition::previews::addresses::{NextRelease, check_addresses};
 use crate::deployment::draft::Draft;
 use crate::deployment::images::{ImageLookup, ResolvedImages, VolumesError};
 use crate::deployment::settings::NewSetting;
@@ -194,6 +195,9 @@ pub fn derive_deployment(
     tools::choose_tools(&mut draft)?;
     draft.fit_to_cluster();
     kept_paths::keep_paths(&mut draft, &suggested_paths)?;
+
+    let release = NextRelease { spec: &draft.spec, settings: &draft.wanted.variables };
+    check_addresses(state, &draft.application, release, surroundings.open)?;
 
     Ok(draft.finish()?)
 }

@@ -21,7 +21,7 @@ pub(crate) fn check_instances(state: &State, added: u32) -> Result<(), Rejection
 }
 
 /// Refuses a user's request about an application that is busy, or that the platform manages.
-pub(crate) fn check_idle(application: &Application) -> Result<(), Rejection> {
+pub fn check_idle(application: &Application) -> Result<(), Rejection> {
     application.check_not_managed()?;
     check_busy(application)
 }

@@ -134,6 +134,8 @@ pub enum RejectionCode {
     DataLost,
     /// A value that is not allowed.
     Invalid,
+    /// A preview would inherit production's address of an outside database or queue.
+    PreviewHeld,
 }
 
 impl RejectionCode {

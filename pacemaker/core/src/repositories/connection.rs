@@ -260,6 +260,8 @@ impl LogCommand for RecordFetch {
         let ended = change.now();
         let index = change.index();
         let supports_held_commits = change.state.supports(Feature::HeldCommits);
+        let is_held = change.state.supports(Feature::HeldPreviews)
+            && self.error.as_ref().is_some_and(|error| error.code == FetchError::PREVIEW_HELD);
         let deployed = change
             .state
             .applications
@@ -272,6 +274,7 @@ impl LogCommand for RecordFetch {
 
         let completed = repository.wanted.get(&self.pull_request).filter(|wanted| wanted.asked == self.asked);
         let is_closed = completed.is_some_and(|wanted| wanted.is_closed);
+        let held = if is_held { completed.cloned() } else { None };
         if completed.is_some() {
             repository.wanted.remove(&self.pull_request);
         }
@@ -300,6 +303,7 @@ impl LogCommand for RecordFetch {
                 output: tail(&error.output, OUTPUT_TAIL_MAX_BYTES),
                 job: error.job,
             }),
+            held,
         });
         let surplus = repository.fetches.len().saturating_sub(FETCHES_KEPT);
         repository.fetches.drain(..surplus);

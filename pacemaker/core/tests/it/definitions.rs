@@ -9,6 +9,7 @@ mod documents;
 mod failed_releases;
 mod first_start;
 mod generators;
+mod held_previews;
 mod overrides;
 mod points;
 mod previews;

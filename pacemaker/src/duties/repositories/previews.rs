@@ -11,18 +11,19 @@ use common::protocol::Feature;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
     ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection,
-    SettingChanges,
+    SettingChanges, WantFetch,
 };
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::lookups::scopes::{deployment_scope, workspace_scope};
 use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::releases::change::{settings_of_application, settings_to_copy};
 use pacemaker_core::repositories::connection;
 use pacemaker_core::{State, protection};
 use pacemaker_views::definition::compile;
 use pacemaker_views::definition::previews::{self, outdated_previews};
-use pacemaker_views::repositories::connection::DueFetch;
+use pacemaker_views::repositories::connection::{DueFetch, held_fetches};
 
 use super::{Repositories, RetryReason};
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -87,7 +88,7 @@ impl Duty for OutdatedPreviews {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        outdated_previews(state)
+        outdated_previews(state, &self.0.secret_opener())
             .into_iter()
             .map(|(original, workspace)| (workspace.clone(), Some((original, workspace))))
             .collect()
@@ -97,7 +98,8 @@ impl Duty for OutdatedPreviews {
         let Some((original, workspace)) = task.take() else {
             return AttemptOutcome::Done;
         };
-        let define = self.0.context.read(|state| previews::define_preview(state, original, &workspace));
+        let define =
+            self.0.context.read(|state| previews::define_preview(state, original, &workspace, &self.0.secret_opener()));
         let Err(error) = self.0.propose_and_wait(define).await else {
             return AttemptOutcome::Done;
         };
@@ -106,7 +108,49 @@ impl Duty for OutdatedPreviews {
     }
 }
 
+/// The duty to fetch a pull request that was held back, once its preview has its own addresses.
+#[derive(Clone)]
+pub(crate) struct HeldPreviews(pub(crate) Repositories);
+
+impl Duty for HeldPreviews {
+    /// The application and its pull request.
+    type Key = (ApplicationId, u64);
+    /// None once the request was tried.
+    type Task = Option<WantFetch>;
+    const POLL_DELAY: Duration = Duration::from_secs(1);
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        let is_ready = |request: &WantFetch| {
+            let original = state.applications().get(&request.application)?;
+            let home = state.workspace_records().get(&original.workspace)?;
+            let workspace = preview_of(&original.name, &home.stub, request.pull_request)?;
+            Some(previews::has_own_addresses(state, original, &workspace, &self.0.secret_opener()))
+        };
+
+        held_fetches(state)
+            .into_iter()
+            .filter(|request| is_ready(request) == Some(true))
+            .map(|request| ((request.application, request.pull_request), Some(request)))
+            .collect()
+    }
+
+    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
+        let Some(request) = task.take() else {
+            return AttemptOutcome::Done;
+        };
+        let Err(error) = self.0.propose(Command::WantFetch(request)).await else {
+            return AttemptOutcome::Done;
+        };
+        tracing::warn!(%error, "could not request the fetch of a preview that was held back: trying again");
+        AttemptOutcome::RetryAfter(FOLLOW_RETRY_DELAY)
+    }
+}
+
 impl Repositories {
+    fn secret_opener(&self) -> impl Fn(&str, &Sealed) -> Option<String> {
+        move |name: &str, Sealed(sealed): &Sealed| self.context.sealer.open(name, sealed).ok()
+    }
+
     /// Creates the workspace of a pull request, with the settings of the application that it changes.
     pub(super) async fn create_preview(
         &self,
@@ -156,7 +200,8 @@ impl Repositories {
             return Ok(());
         }
 
-        self.propose_and_wait(self.context.read(|state| previews::define_preview(state, original, stub))).await
+        let define = self.context.read(|state| previews::define_preview(state, original, stub, &self.secret_opener()));
+        self.propose_and_wait(define).await
     }
 
     /// Proposes a definition, and waits for its job.

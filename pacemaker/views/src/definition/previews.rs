@@ -1,8 +1,9 @@
 //! Derives the definitions of previews from their originals, and checks the commands that scrub their data.
 
+pub(crate) mod addresses;
+
 use common::id::{ApplicationId, WorkspaceStub};
 use common::manifest::service::PARAMETERS;
-use common::protocol::Feature;
 use common::settings::VariableName;
 use pacemaker_core::command::{Define, Rejection};
 use pacemaker_core::definition::define::Operation;
@@ -10,57 +11,107 @@ use pacemaker_core::definition::{invalid, operations, variable_name};
 use pacemaker_core::instances::progress::is_type_settled;
 use pacemaker_core::lookups::backups;
 use pacemaker_core::lookups::definitions::definition_of;
-use pacemaker_core::lookups::previews::{self, preview_source};
+use pacemaker_core::lookups::previews::{self, original_of};
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::{State, managed_servers};
 
-use crate::definition::{self, compile};
+use self::addresses::Production;
+use crate::definition::compile;
+use crate::definition::operations::following;
+use crate::deployment::OpenSecret;
 use crate::releases::overrides;
 
 /// The idle previews whose originals have changed, each with its workspace.
-pub fn outdated_previews(state: &State) -> Vec<(ApplicationId, WorkspaceStub)> {
-    if !state.supports(Feature::Previews) {
-        return Vec::new();
-    }
-
+pub fn outdated_previews(state: &State, open: OpenSecret<'_>) -> Vec<(ApplicationId, WorkspaceStub)> {
     state
         .applications()
         .values()
         .filter(|application| application.current.is_some() && application.busy_with().is_none())
         .filter_map(|preview| {
-            let original = preview_source(state, preview)
-                .filter(|source| source.name == preview.name && source.repository.is_some())?;
-            let is_outdated =
-                preview.followed.as_deref() != Some(&operations::previewed(definition_of(state, original)));
+            let original = original_of(state, preview).filter(|original| original.repository.is_some())?;
+            let followed = preview.followed.as_deref();
+            // The first comparison spares most previews the decryption of their secrets.
+            let is_outdated = followed != Some(&operations::previewed(definition_of(state, original)))
+                && followed != Some(&next_definition(state, original, Some(preview), open).followed);
             is_outdated.then_some((original.id, managed_servers::stub_of(state, preview.workspace).ok()?))
         })
         .collect()
+}
+
+/// A preview after it has followed its original.
+struct NextDefinition {
+    /// The preview's definition.
+    wanted: Definition,
+    /// What the preview has taken from its original.
+    followed: Definition,
+    /// True if following would give it production's address of an outside database or queue.
+    is_held: bool,
+}
+
+fn next_definition(
+    state: &State,
+    original: &Application,
+    preview: Option<&Application>,
+    open: OpenSecret<'_>,
+) -> NextDefinition {
+    let present = preview.map(|preview| definition_of(state, preview)).unwrap_or_default();
+    let old = preview.and_then(|preview| preview.followed.clone()).unwrap_or_default();
+    let new = operations::previewed(definition_of(state, original));
+
+    let wanted = following(present.clone(), &old, new.clone());
+    let is_held = !Production::new(state, original, open).shared_addresses(&wanted, Some(&new)).is_empty();
+    if !is_held || present.code.is_none() {
+        return NextDefinition { wanted, followed: new, is_held };
+    }
+
+    // Other changes would make a release, and so run the branch's migrations against production.
+    let followed = Definition { access: new.access, error_pages: new.error_pages, ..(*old).clone() };
+    NextDefinition { wanted: following(present, &old, followed.clone()), followed, is_held }
 }
 
 /// The command that creates the preview in a workspace, or brings it up to date.
 ///
 /// # Errors
 /// If the original's settings do not fit the branch, or its data cannot be copied safely.
-pub fn define_preview(state: &State, original: ApplicationId, workspace: &WorkspaceStub) -> Result<Define, Rejection> {
+pub fn define_preview(
+    state: &State,
+    original: ApplicationId,
+    workspace: &WorkspaceStub,
+    open: OpenSecret<'_>,
+) -> Result<Define, Rejection> {
     let application = state.find_application(original)?;
     let name = &application.name;
     let definition = definition_of(state, application);
-
     let preview = state.deployed_to(workspace, name);
-    let old = preview.and_then(|preview| preview.followed.clone()).unwrap_or_default();
-    let new = operations::previewed(definition.clone());
-    let mut wanted =
-        definition::operations::following(definition::definition(state, workspace, name), &old, new.clone());
+    let NextDefinition { mut wanted, followed, is_held } = next_definition(state, application, preview, open);
 
-    let is_new = preview.is_none_or(|preview| preview.versions.is_empty());
-    if is_new && definition.previews.scrub.is_some() && !backups::copied_services(state, application).is_empty() {
+    // The scrubbing command must not reach production either. The deployment of the branch then reports the reason.
+    let may_copy = !is_held && preview.is_none_or(|preview| preview.versions.is_empty());
+    if may_copy && definition.previews.scrub.is_some() && !backups::copied_services(state, application).is_empty() {
         check_scrub(state, application, &definition)?;
         wanted.code = definition.code;
         return compile::define(state, workspace, name, wanted, Operation::Transfer(DataSource::Previewed(original)));
     }
 
-    compile::define(state, workspace, name, wanted, Operation::Follow(Box::new(new)))
+    compile::define(state, workspace, name, wanted, Operation::Follow(Box::new(followed)))
+}
+
+/// True if the preview in a workspace is idle, and its next deployment would get no address of production.
+pub fn has_own_addresses(
+    state: &State,
+    original: &Application,
+    workspace: &WorkspaceStub,
+    open: OpenSecret<'_>,
+) -> bool {
+    match state.deployed_to(workspace, &original.name) {
+        Some(preview) if preview.busy_with().is_some() => false,
+        // A running preview must follow its original first. Other previews do that when they are fetched.
+        Some(preview) if preview.current.is_some() => Production::new(state, original, open)
+            .shared_addresses(&definition_of(state, preview), preview.followed.as_deref())
+            .is_empty(),
+        preview => !next_definition(state, original, preview, open).is_held,
+    }
 }
 
 /// True while a scrubbing command must wait for private servers to start.

@@ -1,8 +1,11 @@
 //! The fetches that are due, and a connected repository as the API shows it.
 
+use std::collections::BTreeMap;
+
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::id::ApplicationId;
 use pacemaker_core::State;
+use pacemaker_core::command::WantFetch;
 use pacemaker_core::records::repositories::{BRANCH, PendingFetch, Repository};
 
 use crate::repositories::held::held_commit;
@@ -32,6 +35,33 @@ pub fn due_fetches(state: &State) -> Vec<DueFetch> {
         }));
     }
     due
+}
+
+/// The requests of the pull requests whose last fetch was held back, unless another fetch is pending.
+pub fn held_fetches(state: &State) -> Vec<WantFetch> {
+    let mut requests = Vec::new();
+    for application in state.applications().values() {
+        let Some(repository) = application.repository.as_ref().filter(|repository| repository.has_previews) else {
+            continue;
+        };
+
+        // A later result replaces an earlier one.
+        let last_results: BTreeMap<_, _> = repository.fetches.iter().map(|fetch| (fetch.pull_request, fetch)).collect();
+        for (pull_request, result) in last_results {
+            if let Some(held) = &result.held
+                && !repository.wanted.contains_key(&pull_request)
+            {
+                requests.push(WantFetch {
+                    application: application.id,
+                    pull_request,
+                    branch: held.branch.clone(),
+                    is_closed: false,
+                    forge: held.forge,
+                });
+            }
+        }
+    }
+    requests
 }
 
 /// The repository as the API shows it. `hook` is the URL for webhooks.

@@ -26,6 +26,12 @@ use crate::world::World;
 
 pub(super) type Request = Result<Command, Rejection>;
 
+/// In these tests, a sealed value is its own text.
+#[expect(clippy::unnecessary_wraps, reason = "it stands for a decryption, which can fail")]
+pub(super) fn open_secret(_name: &str, sealed: &Sealed) -> Option<String> {
+    Some(sealed.0.clone())
+}
+
 pub(super) fn define(world: &World, workspace: &str, wanted: Definition, operation: Operation) -> Request {
     compile::define(&world.state, &stub(workspace), &hello(), wanted, operation).map(Command::Define)
 }
@@ -75,8 +81,7 @@ pub(super) fn deployment(workspace: &str, content: DeployedSource, source: CodeS
 pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<DerivedDeployment, Rejection> {
     let mut images = ResolvedImages::new();
     loop {
-        let surroundings =
-            Surroundings { reports: &world.reports, images: &images, open: &|_, sealed| Some(sealed.0.clone()) };
+        let surroundings = Surroundings { reports: &world.reports, images: &images, open: &open_secret };
         let lookups = match derive_deployment(&world.state, request, surroundings) {
             Ok(derived) => return Ok(derived),
             Err(DeploymentError::Refused(rejection)) => return Err(rejection),
@@ -159,7 +164,7 @@ pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
 
 /// Creates or updates the preview of the application in `DEFAULT`.
 pub(super) fn preview(world: &World) -> Request {
-    define_preview(&world.state, application(world, DEFAULT).id, &stub(PREVIEW)).map(Command::Define)
+    define_preview(&world.state, application(world, DEFAULT).id, &stub(PREVIEW), &open_secret).map(Command::Define)
 }
 
 pub(super) fn undelete(world: &World, workspace: &str) -> Request {
