@@ -14,7 +14,6 @@ mod clocks;
 mod cluster;
 mod cluster_backups;
 mod comparison;
-mod compatibility;
 mod crons;
 mod definitions;
 mod deployments;

@@ -12,12 +12,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Mutex;
 
-use common::api::cluster::PROTOCOL;
 use common::api::{ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery, ProblemCode};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::node::Node;
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use common::workspace::Workspace;
 use node::tls::{NodeIdentity, Tls, fingerprint};
 use pacemaker_client::{Client, ResponseForm};
@@ -187,15 +185,14 @@ impl Connection {
     }
 
     /// The response to a request that the command can do without. Prints a warning if the request has failed, unless
-    /// the pacemaker lacks the resource or a leader is being elected.
+    /// the resource is gone or a leader is being elected.
     pub(crate) fn optional<T>(&self, response: Result<T, pacemaker_client::Error>, action: &str) -> Option<T> {
         let error = match response {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
 
-        // An older pacemaker lacks the path, or has it only for other methods.
-        let is_missing = matches!(error.status(), Some(404 | 405));
+        let is_missing = error.status() == Some(404);
         let is_election = error.problem().is_some_and(|problem| problem.code == ProblemCode::NoLeader);
         if !is_missing && !is_election {
             self.warn(self.failed(action)(error).to_string());
@@ -234,16 +231,6 @@ impl Connection {
         self.confirm(endpoint, names.clone(), body, action).await?;
         let key = idempotency_key()?;
         self.client.change(endpoint, names, body, Some(&key)).await.map_err(self.failed(action))
-    }
-
-    /// True if every pacemaker has a feature.
-    pub(crate) async fn supports(&self, feature: Feature, action: &str) -> CommandResult<bool> {
-        match self.client.get(&PROTOCOL, (), &NoQuery {}).await {
-            Ok(view) => Ok(view.protocol.supports(feature)),
-            // Older pacemakers lack the endpoint.
-            Err(error) if error.status() == Some(404) => Ok(false),
-            Err(error) => Err(self.failed(action)(error)),
-        }
     }
 
     /// Fails if the workspace does not exist, because a misspelled workspace would look like an empty workspace.
@@ -291,17 +278,11 @@ impl Connection {
             .applications(Some(workspace), Some(name.as_str()))
             .await
             .map_err(self.failed(action.clone()))?;
-        let is_match = |view: &ApplicationView| name.is_same(&view.name);
-        if let Some(view) = matches.into_iter().find(is_match) {
+        if let Some(view) = matches.into_iter().find(|view| name.is_same(&view.name)) {
             return Ok(view);
         }
 
-        let mut others = self.client.applications(Some(workspace), None).await.map_err(self.failed(action.clone()))?;
-        // Pacemakers of the first release compare names exactly.
-        if let Some(index) = others.iter().position(is_match) {
-            return Ok(others.swap_remove(index));
-        }
-
+        let others = self.client.applications(Some(workspace), None).await.map_err(self.failed(action.clone()))?;
         if others.is_empty() {
             self.check_other_workspace(workspace).await?;
         }

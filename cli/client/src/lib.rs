@@ -8,7 +8,6 @@ pub mod commands;
 pub mod connection;
 pub mod error;
 mod mcp;
-mod older_clusters;
 pub mod program;
 mod projects;
 mod ssh_session;

@@ -66,10 +66,6 @@ pub struct ExistingApplication {
     pub generation: Generation,
     /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
-    /// True if its cluster does not support `keep_warm` yet.
-    pub must_keep_warm: bool,
-    /// True if its cluster does not support `buffer_uploads` yet.
-    pub must_stream_uploads: bool,
 }
 
 impl ExistingApplication {

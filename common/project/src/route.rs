@@ -104,7 +104,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
 
     vercel::add(source, &mut draft);
     cron::finalize(source, &mut draft);
-    background::conclude(source, &mut draft);
+    background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
     Ok(draft.finish(source.compose.existing))
 }

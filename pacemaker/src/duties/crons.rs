@@ -20,7 +20,6 @@
 mod assigned;
 mod attempt;
 mod choice;
-mod command;
 mod exchange;
 mod in_flight;
 mod permission;

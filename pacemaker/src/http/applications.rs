@@ -195,7 +195,7 @@ async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobSta
 
 async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    let request = RetryRequest { key: &call.key, headers: &call.headers, application, number: None };
+    let request = RetryRequest { key: &call.key, application, number: None };
     if let Some(started) = retry(&api, request).await? {
         return Ok(started);
     }
@@ -217,7 +217,7 @@ async fn act_on_version(
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
     if action == VersionAction::Promote {
-        let request = RetryRequest { key: &call.key, headers: &call.headers, application, number: Some(version) };
+        let request = RetryRequest { key: &call.key, application, number: Some(version) };
         if let Some(started) = retry(&api, request).await? {
             return Ok(started);
         }

@@ -15,7 +15,6 @@ use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key, parse_service_setting, values_of};
 use common::protocol::Feature;
 use common::rights::UserRole;
-use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::define::Operation;
@@ -30,7 +29,6 @@ use pacemaker_views::definition::{self, deleted, operations, previews};
 use pacemaker_views::managed_servers::settings::check_has_server;
 
 use super::authentication::Caller;
-use super::compatibility::is_from_older_pm;
 use super::deployments::{cron_key, job_started, may_deploy};
 use super::endpoint::{Call, Route, typed_route};
 use super::error::{ApiResult, Failure};
@@ -142,18 +140,12 @@ async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> A
         };
         let promotes_image = call.body.image.is_some() && !call.body.no_promote;
         Ok(Define {
-            observation: if promotes_image { observation(state, &call.headers) } else { None },
+            observation: promotes_image.then(Observation::default),
             ..compile::define(state, &workspace, &application.name, wanted, operation)?
         })
     };
 
     Ok(to_response(&define(&api, call.key, derive).await?))
-}
-
-/// The observation of a release without facts about its project. None if the caller observes the release itself.
-fn observation(state: &State, headers: &HeaderMap) -> Option<Observation> {
-    (state.supports(Feature::FirstStarts) && !is_from_older_pm(headers, Feature::FirstStarts))
-        .then(Observation::default)
 }
 
 fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<InstanceTypeName>> {
@@ -218,7 +210,6 @@ async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRo
 #[derive(Clone, Copy)]
 pub(super) struct RetryRequest<'a> {
     pub(super) key: &'a IdempotencyKey,
-    pub(super) headers: &'a HeaderMap,
     pub(super) application: ApplicationId,
     /// Without a number, the release is the newest of an application whose first deployment has failed.
     pub(super) number: Option<VersionNumber>,
@@ -226,7 +217,7 @@ pub(super) struct RetryRequest<'a> {
 
 /// Starts a release that was built but was never current, and gives it the current settings, if it has older ones.
 pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Option<JobStarted>> {
-    let RetryRequest { key, headers, application: id, number } = request;
+    let RetryRequest { key, application: id, number } = request;
     api.catch_up().await;
 
     let define = api.read(|state| {
@@ -246,7 +237,7 @@ pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Opt
         }
 
         let is_first = application.current.is_none() && release.spec.has_current_plan();
-        let observation = if is_first { observation(state, headers) } else { None };
+        let observation = is_first.then(Observation::default);
         Some(define_from_release(state, id, release).map(|define| Define { observation, ..define }))
     });
     let Some(define) = define.transpose()? else {

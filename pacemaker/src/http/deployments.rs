@@ -14,7 +14,6 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::manifest::Notice;
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use pacemaker_core::State;
@@ -34,7 +33,6 @@ use self::request::Submission;
 use super::comparison::{is_dry_run, is_try_out};
 use crate::duties::images::look_up;
 use crate::http::authentication::Caller;
-use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
@@ -48,8 +46,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Deploys an uploaded source.
 pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>) -> ApiResult<JobStarted> {
-    let mut submission = Submission::of_upload(&api, call.body)?;
-    submission.options.is_observed_by_caller = is_from_older_pm(&call.headers, Feature::FirstStarts);
+    let submission = Submission::of_upload(&api, call.body)?;
     deploy(&api, &call.caller, call.key, submission).await
 }
 

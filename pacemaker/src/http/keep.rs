@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
+use common::api::{NoQuery, PROTOCOL_HEADER};
 use common::application::HOME;
 use common::application::keep::{self, FileVersion, KeepError, KeptPath};
 use common::id::{ApplicationId, JobId, NodeId};
@@ -24,7 +24,6 @@ use pacemaker_views::releases::source;
 use serde_json::json;
 
 use crate::http::Api;
-use crate::http::compatibility::protocol_of;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
@@ -147,8 +146,8 @@ async fn examine_files(
         return Err(refusal(&reason));
     }
 
-    // Programs that were written before `from` existed rely on getting the newest version.
-    let can_choose = is_upgraded && protocol_of(&call.headers).supports(Feature::FoundData);
+    // Only `pm` sends the header. For other callers of the API, the newest version wins.
+    let can_choose = call.headers.contains_key(PROTOCOL_HEADER);
     match (call.body.from, describe_conflicts(&mut versions)) {
         (Some(from), _) if !versions.iter().any(is_chosen) => Err(refusal(&format!(
             "no files of instance {from} were found there. If the path is already kept, other versions are in \

@@ -79,7 +79,6 @@ async fn assignment(
     caller: Caller,
     Path(node): Path<NodeId>,
     Query(query): Query<WatchQuery>,
-    headers: HeaderMap,
 ) -> ApiResult<Response> {
     caller.check_acts_for(node)?;
 
@@ -107,10 +106,6 @@ async fn assignment(
             }
             for build in &mut assignment.builds {
                 addresses.complete_urls(&mut build.subject);
-            }
-
-            if caller.user().is_none() {
-                super::compatibility::refuse_new_directories(&mut assignment, &headers);
             }
             Ok(Some(assignment))
         })?;

@@ -10,29 +10,22 @@ use common::api::routes::TABLE;
 use common::id::Generation;
 use common::routing_table::RoutingTable;
 use common::secret::{MASK, Secret};
-use http::HeaderMap;
 use pacemaker_views::routes::table;
 
+use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::ApiResult;
 use crate::http::extract::Query;
 use crate::http::watch::watch;
-use crate::http::{Api, compatibility};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![raw_route(&TABLE, get(table))]
 }
 
-async fn table(
-    State(api): State<Arc<Api>>,
-    caller: Caller,
-    headers: HeaderMap,
-    Query(query): Query<WatchQuery>,
-) -> ApiResult<Response> {
+async fn table(State(api): State<Arc<Api>>, caller: Caller, Query(query): Query<WatchQuery>) -> ApiResult<Response> {
     // A client that does not wait gets an empty table too: a new cluster has no hostnames yet.
     let is_one_shot = query.wait == Some(false) && query.after == Generation(0);
-    let protocol = compatibility::protocol_of(&headers);
 
     watch(&api, &query, |api, after| {
         let mut table = api.read(|state| {
@@ -40,10 +33,10 @@ async fn table(
             let is_wanted_anyway = is_one_shot && state.is_initialized();
             (has_changed || is_wanted_anyway).then(|| table::routes(state))
         });
-        match &mut table {
-            Some(table) if caller.user().is_some() => hide_passwords(table),
-            Some(table) => compatibility::close_unsupported(table, protocol),
-            None => {}
+        if caller.user().is_some()
+            && let Some(table) = &mut table
+        {
+            hide_passwords(table);
         }
         Ok(table)
     })

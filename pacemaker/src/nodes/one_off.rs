@@ -15,7 +15,7 @@ use common::secret::Secret;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use host::error_chain;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
 use pacemaker_core::State;
@@ -154,7 +154,7 @@ impl OneOffs {
     pub(crate) async fn start(&self, node: NodeId, input: reqwest::Body) -> Result<CommandOutput, OneOffError> {
         let name = self.address(node).name;
         let failed = |reason: String| OneOffError::Node { node, name, reason };
-        let request = self.request(node, Method::POST)?.body(input);
+        let request = self.request(node)?.body(input);
 
         let mut lost = Box::pin(wait_until_lost(Arc::clone(&self.replica), node));
         let sent = tokio::select! {
@@ -173,7 +173,6 @@ impl OneOffs {
             status if status.is_success() => {
                 return Ok(response.bytes_stream().take_until(lost).boxed());
             }
-            StatusCode::NOT_FOUND => "refused: its pm is too old to run commands, so upgrade it".to_owned(),
             StatusCode::TOO_MANY_REQUESTS => {
                 "refused: too many commands are running there, so wait for one to end".to_owned()
             }
@@ -182,25 +181,15 @@ impl OneOffs {
         Err(failed(reason))
     }
 
-    /// Checks that a node is alive now. Any status proves that, and the request starts nothing.
-    pub(crate) async fn ping(&self, node: NodeId) -> Result<(), OneOffError> {
-        let request = self.request(node, Method::HEAD)?;
-        if let Err(error) = request.send().await {
-            tracing::debug!(node = node.0, error = %error_chain(&error), "could not reach a heart");
-            return Err(self.no_response(node));
-        }
-        Ok(())
-    }
-
     /// An authenticated request to a heart's endpoint for commands.
-    fn request(&self, node: NodeId, method: Method) -> Result<reqwest::RequestBuilder, OneOffError> {
+    fn request(&self, node: NodeId) -> Result<reqwest::RequestBuilder, OneOffError> {
         let NodeAddress { name, api: base } = self.address(node);
         let client = self.nodes.for_commands(node).map_err(|error| {
             let reason = format!("cannot be reached: {}", error_chain(&error));
             OneOffError::Node { node, name, reason }
         })?;
 
-        let request = client.request(method, format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path));
+        let request = client.post(format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path));
         Ok(if self.nodes.is_tls() { request } else { request.bearer_auth(self.node_token.reveal()) })
     }
 

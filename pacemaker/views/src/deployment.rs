@@ -85,9 +85,6 @@ pub struct DeploymentOptions {
     pub seeds: Seeds,
     /// The facts of the project, if the caller asks for an observation.
     pub observation: Option<Observation>,
-    /// True for an older `pm`, which observes the release itself: that `pm` corrects the release, visits it and keeps
-    /// its files.
-    pub is_observed_by_caller: bool,
 }
 
 /// The origin of the code of a deployment.

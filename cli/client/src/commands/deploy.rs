@@ -8,7 +8,6 @@ mod arguments;
 mod image;
 mod job;
 mod needs;
-mod older_cluster;
 mod output;
 mod package;
 mod plan;
@@ -151,13 +150,11 @@ impl Deployment {
     /// Takes a deployment through its steps: plan, pack, confirm and send, and follow the job.
     async fn deploy_planned(&self, connection: &Connection, manifest: Manifest) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
-        if self.arguments.rehearse {
-            rehearsal::check_supported(connection, &plan.action).await?;
-            if let Some(before) = &plan.before
-                && !connection.review.is_dry_run
-            {
-                rehearsal::wait_for_running(connection, plan.application(), before.id, &plan.action).await?;
-            }
+        if self.arguments.rehearse
+            && !connection.review.is_dry_run
+            && let Some(before) = &plan.before
+        {
+            rehearsal::wait_for_running(connection, plan.application(), before.id, &plan.action).await?;
         }
         let package = Package::pack(connection, &self.arguments.directory, &plan.manifest, &plan.action).await?;
 

@@ -61,7 +61,7 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
     let has_data = source.services.iter().any(|service| service.is_used && service.plugin.as_str() != PARAMETERS)
         || destination.application_if_any(name.as_str()).await?.is_some_and(|existing| existing.current.is_some());
     let send = async || {
-        let dry_run = origin.compare(&PUBLISH, source.id, &request, &action).await?.unwrap_or_default();
+        let dry_run = origin.compare(&PUBLISH, source.id, &request, &action).await?;
         origin.show_comparison(&dry_run)?;
         let comparison = dry_run.comparison;
         // Unlike other changes, copying or replacing data stops scripts too.

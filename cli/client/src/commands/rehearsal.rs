@@ -8,7 +8,6 @@ use clap::Args;
 use common::api::JobStarted;
 use common::api::rehearsals::{LIST, Rehearsal, RehearsalRequest, START, Verdict};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
-use common::protocol::Feature;
 use serde::Serialize;
 
 pub(crate) use self::arguments::RehearsalArguments;
@@ -57,7 +56,6 @@ struct NamedRehearsal<'a> {
 pub(crate) async fn run(connection: &Connection, arguments: &RehearseArguments) -> CommandResult {
     let name = &arguments.application;
     let action = action_of(name, arguments.release);
-    check_supported(connection, &action).await?;
 
     let id = connection.application(name).await?.id;
     wait_for_running(connection, name, id, &action).await?;
@@ -76,7 +74,6 @@ pub(crate) async fn run(connection: &Connection, arguments: &RehearseArguments) 
 pub(crate) async fn list(connection: &Connection, arguments: &ResultsArguments) -> CommandResult {
     let name = &arguments.application;
     let action = format!("list the rehearsals of `{name}`");
-    check_supported(connection, &action).await?;
 
     let id = connection.application(name).await?.id;
     let rehearsals = connection.get(&LIST, id, &action).await?;
@@ -86,14 +83,6 @@ pub(crate) async fn list(connection: &Connection, arguments: &ResultsArguments) 
 
     let rehearsal = rehearsals.iter().find(|rehearsal| rehearsal.job == job).ok_or_else(|| not_kept(job, &action))?;
     print(connection, name, rehearsal)
-}
-
-/// Refuses a cluster that has no rehearsals, before anything is sent to it.
-pub(crate) async fn check_supported(connection: &Connection, action: &str) -> CommandResult {
-    if connection.supports(Feature::Rehearsals, action).await? {
-        return Ok(());
-    }
-    Err(CommandError::failed(action, "this cluster is too old for rehearsals").next("run `pm cluster upgrade`"))
 }
 
 /// Waits for the running rehearsal of an application, which can have only one.

@@ -24,7 +24,6 @@ use super::install::describe_updates;
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
-use crate::older_clusters;
 use crate::system::now;
 use crate::terminal::background::{describe_finishing_worker, describe_unscaled_worker, describe_warm_release};
 use crate::terminal::output::{ago, table, variant_name};
@@ -121,8 +120,7 @@ async fn show_all(connection: &Connection, catalog: &CatalogArguments) -> Comman
 
 /// The line about maintenance, during which visitors do not reach the running instances.
 fn maintenance(view: &ApplicationView) -> Option<String> {
-    let is_in_maintenance = view.is_in_maintenance || older_clusters::is_in_maintenance(view);
-    is_in_maintenance.then(|| {
+    view.is_in_maintenance.then(|| {
         format!("{}: maintenance is on: `pm route maintenance off {}` ends it\n", view.name, application_argument(view))
     })
 }

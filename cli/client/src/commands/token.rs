@@ -6,7 +6,6 @@ use clap::{Args, Subcommand, ValueHint};
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::digest::Digest;
 use common::id::{ApplicationName, WorkspaceStub};
-use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use serde::Serialize;
@@ -103,13 +102,6 @@ struct TokenOutput {
 
 async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
     let action = format!("create token `{}`", arguments.name);
-    // A node's certificate cannot ask for the protocol version, so it gets the cluster's own refusal.
-    let checks_protocol = arguments.within.len() > 1 && arguments.data_dir.is_none();
-    if checks_protocol && !connection.supports(Feature::TokenWorkspaces, &action).await? {
-        let reason = "this cluster is too old for a token with several workspaces";
-        return Err(CommandError::failed(action, reason).next("upgrade the cluster, or give `--in` only once"));
-    }
-
     let application = connection.application_id(arguments.app.as_ref()).await?;
     let cluster = connection.login_arguments().await?;
     let token = format!("{PREFIX}{}", random_text()?);

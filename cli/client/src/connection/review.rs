@@ -32,23 +32,15 @@ pub(crate) struct Review {
 }
 
 impl Connection {
-    /// The effects that a change would have. None if the cluster is too old to say.
+    /// The effects that a change would have.
     pub(crate) async fn compare<P: Names, B: Form<Value: Serialize + Sync>, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
         body: &B::Value,
         action: &str,
-    ) -> CommandResult<Option<DryRun>> {
-        match self.client.dry_run(endpoint, &endpoint.path_to(&names), body).await {
-            Err(error)
-                if !self.review.is_dry_run
-                    && error.problem().is_some_and(|problem| problem.code == ProblemCode::PathNotFound) =>
-            {
-                Ok(None)
-            }
-            result => Ok(Some(result.map_err(self.failed(action))?)),
-        }
+    ) -> CommandResult<DryRun> {
+        self.client.dry_run(endpoint, &endpoint.path_to(&names), body).await.map_err(self.failed(action))
     }
 
     /// Shows the effects of a change, and fails if it must not be made. Scripts are not asked. Returns the ID of the
@@ -65,7 +57,7 @@ impl Connection {
             return Ok(None);
         }
 
-        let dry_run = self.compare(endpoint, names, body, action).await?.unwrap_or_default();
+        let dry_run = self.compare(endpoint, names, body, action).await?;
         self.ask_for_consent(&dry_run, action)?;
         Ok(if self.asks_for_confirmation() { dry_run.id } else { None })
     }

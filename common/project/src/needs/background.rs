@@ -66,7 +66,7 @@ pub(super) fn rails_queue_in_server(
 }
 
 /// Turns `keep_warm` off if a process that gets requests has background work, and says why.
-pub(crate) fn conclude(source: &Source<'_>, draft: &mut Draft) {
+pub(crate) fn conclude(draft: &mut Draft) {
     let busy_server = draft
         .processes
         .iter()
@@ -75,15 +75,8 @@ pub(crate) fn conclude(source: &Source<'_>, draft: &mut Draft) {
     let Some((name, BackgroundWork { library, reason })) = busy_server else { return };
 
     let finding = format!("`{name}` probably runs background tasks with {library}");
-    if source.existing.is_some_and(|existing| existing.must_keep_warm) {
-        draft.warn(format!(
-            "{reason}: {finding}; until the cluster is upgraded, the previous release also runs them for some minutes \
-             after each deployment"
-        ));
-    } else {
-        draft.explain(&reason, format!("{finding}, so the previous release is stopped instead of being kept warm"));
-        draft.stops_previous_release = Some(reason);
-    }
+    draft.explain(&reason, format!("{finding}, so the previous release is stopped instead of being kept warm"));
+    draft.stops_previous_release = Some(reason);
 }
 
 /// True for a program that keeps running and gets requests.

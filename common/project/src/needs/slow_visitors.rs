@@ -25,7 +25,7 @@ pub(crate) fn conclude(source: &Source<'_>, draft: &mut Draft) {
     if !source.follows(Rule::SlowVisitors) || !draft.env.contains_key(PLAN) {
         return;
     }
-    let can_buffer = source.existing.is_some_and(|existing| !existing.must_stream_uploads);
+    let can_buffer = source.existing.is_some();
 
     let mut conclusions = Vec::new();
     for process in draft.processes.iter_mut().filter(|process| !process.is_worker) {

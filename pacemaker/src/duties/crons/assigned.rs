@@ -1,7 +1,6 @@
 //! Assigns the commands of crons to nodes, and records how they ended.
 //!
-//! An assigned command needs no pacemaker while it runs. While the cluster or its hearts are too old for that, a
-//! command runs [over a connection](super::command) instead.
+//! An assigned command needs no pacemaker while it runs.
 //!
 //! **Invariant:** a command is assigned only to a node that has reported after the run was due, and is never assigned
 //! again. A node whose report is lost has not got the command yet, so another node can take it. A node that falls
@@ -9,10 +8,8 @@
 
 use std::time::Duration;
 
-use common::assignment::HeartReport;
 use common::id::NodeId;
 use common::launch;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::command::{AssignCronCommand, Command, Outcome, Rejection, RejectionCode, ReportCronRuns};
@@ -26,7 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use super::RETRY_DELAY;
 use crate::leader::Leader;
-use crate::nodes::one_off::OneOffs;
+use crate::nodes::one_off::{OneOffError, OneOffs, PreparedInstance};
 
 /// How long to wait for a heart's report before another node is tried. A new leader has no reports yet, and a busy
 /// machine sends them late.
@@ -43,94 +40,81 @@ pub(super) struct CommandAssigner {
     pub(super) one_offs: OneOffs,
 }
 
-/// The outcome of trying to assign an attempt.
-#[derive(Debug)]
-pub(super) enum AssignOutcome {
-    /// A node has the command, or the attempt has ended meanwhile.
-    Done,
-    /// This pacemaker must make the attempt itself.
-    NotAssigned,
-    /// Every node that could run the command has refused it, for this reason.
-    Refused(String),
-}
-
 impl CommandAssigner {
-    /// Assigns the command of an attempt to the first node that can take it.
-    pub(super) async fn assign(&self, call: &CronCall) -> AssignOutcome {
-        let is_supported = self.one_offs.replica.read(|state| state.supports(Feature::CronCommands));
-        let arguments = call.command.as_deref().map(|command| launch::arguments(command, None));
-        // The attempt reports a command that is invalid.
-        let Some(Ok(arguments)) = arguments else {
-            return AssignOutcome::NotAssigned;
-        };
-        if !is_supported {
-            return AssignOutcome::NotAssigned;
-        }
+    /// Assigns the command of an attempt to the first node that can take it. Also succeeds if the attempt has ended
+    /// meanwhile. The error is the sentence that the failed run shows.
+    pub(super) async fn assign(&self, call: &CronCall, command: &str) -> Result<(), String> {
+        let arguments = launch::arguments(command, None).map_err(|error| error.to_string())?;
 
         let mut tried = Vec::new();
-        let mut outcome = AssignOutcome::NotAssigned;
-        while let Some(node) = self.choose_node(call, &mut tried).await {
+        let mut refusal = None;
+        loop {
+            let node = match self.choose_node(call, &mut tried).await {
+                Ok(node) => node,
+                Err(error) => return Err(refusal.unwrap_or_else(|| error.to_string())),
+            };
             let grant = CronGrant { run: call.run, attempt: call.attempt };
             let runner = NodeId(self.proposer.local_id());
             let command = AssignCronCommand { grant, runner, node, arguments: arguments.clone() };
 
             match self.propose(command).await {
-                Ok(_) => return AssignOutcome::Done,
-                Err(rejection) if rejection.code == RejectionCode::Stale => return AssignOutcome::Done,
+                Ok(_) => return Ok(()),
+                Err(rejection) if rejection.code == RejectionCode::Stale => return Ok(()),
                 // The files have just begun to move, and the next choice waits for that.
                 Err(rejection) if rejection.code == RejectionCode::Busy => host::delay(RETRY_DELAY).await,
                 Err(rejection) => {
                     tried.push(node);
-                    outcome = AssignOutcome::Refused(rejection.message);
+                    refusal = Some(rejection.message);
                 }
             }
         }
-        outcome
     }
 
-    /// The node that a one-off command would get, if its heart is alive and can take an assigned command.
-    async fn choose_node(&self, call: &CronCall, tried: &mut Vec<NodeId>) -> Option<NodeId> {
+    /// The node that a one-off command would get, if its heart is alive.
+    async fn choose_node(&self, call: &CronCall, tried: &mut Vec<NodeId>) -> Result<NodeId, OneOffError> {
         let must_wait = |state: &State| state.applications().get(&call.application).is_some_and(must_wait_for_files);
         let replica = &self.one_offs.replica;
         let mut outage_deadline = None;
+        let mut silent_node = None;
 
         loop {
             replica.wait_for(|state| (!must_wait(state)).then_some(())).await;
             let instance_type = Some(&call.cron.instance_type);
-            let chosen = self.one_offs.prepare(call.application, None, instance_type, tried).ok().map(|next| next.node);
-
-            let Some(node) = chosen else {
-                if replica.read(|state| is_outage(state, call, tried)) {
-                    tried.clear();
-                    // The command needs the other half of its time.
-                    let limit = OUTAGE_TIMEOUT.min(call.timeout.duration() / 2);
-                    outage_deadline.get_or_insert_with(|| Instant::now() + limit);
+            let error = match self.one_offs.prepare(call.application, None, instance_type, tried) {
+                Ok(PreparedInstance { node, .. }) => {
+                    if timeout(REPORT_TIMEOUT, self.next_report(node)).await.is_ok() {
+                        return Ok(node);
+                    }
+                    silent_node.get_or_insert(node);
+                    tried.push(node);
+                    continue;
                 }
-                if outage_deadline.is_none_or(|deadline| Instant::now() >= deadline) {
-                    // The attempt reports why no node is left.
-                    return None;
-                }
-                host::delay(RETRY_DELAY).await;
-                continue;
+                Err(error) => error,
             };
 
-            let report = timeout(REPORT_TIMEOUT, self.next_report(node)).await;
-            if report.is_ok_and(|report| report.protocol.supports(Feature::CronCommands)) {
-                return Some(node);
+            if replica.read(|state| is_outage(state, call, tried)) {
+                tried.clear();
+                // The command needs the other half of its time.
+                let limit = OUTAGE_TIMEOUT.min(call.timeout.duration() / 2);
+                outage_deadline.get_or_insert_with(|| Instant::now() + limit);
             }
-            tried.push(node);
+            if outage_deadline.is_none_or(|deadline| Instant::now() >= deadline) {
+                // If a node did not report, that is why none is left.
+                return Err(silent_node.map_or(error, |node| self.one_offs.no_response(node)));
+            }
+            host::delay(RETRY_DELAY).await;
         }
     }
 
     /// Waits for a report that proves that a node is alive now. The first report proves nothing: the node may have died
     /// since, or a follower may have kept the report during an election.
-    async fn next_report(&self, node: NodeId) -> HeartReport {
+    async fn next_report(&self, node: NodeId) {
         let mut first = None;
         loop {
             if let Some(report) = self.leader.fresh_report(node).await {
                 let number = (report.incarnation, report.sequence);
                 if *first.get_or_insert(number) != number {
-                    return report;
+                    return;
                 }
             }
             host::delay(RETRY_DELAY).await;

@@ -1,5 +1,5 @@
 //! One attempt of a run: it chooses an instance, sends the request, follows redirects on the same instance, and
-//! describes the result. Commands run [elsewhere](super::command).
+//! describes the result. Commands are [assigned](super::assigned) to a node instead.
 //!
 //! Nothing is sent without [permission](super::permission), which is checked after the connection is open.
 
@@ -13,7 +13,6 @@ use common::time::Span;
 use futures_util::future::BoxFuture;
 use http::Method;
 use node::dialer::Stream;
-use pacemaker_core::crons::assigned;
 use pacemaker_core::records::crons::decision::CronResult;
 use pacemaker_views::crons::calls::{CronCall, CronTarget};
 use pacemaker_views::routes::table::sleep_of;
@@ -32,13 +31,12 @@ use crate::nodes::one_off::OneOffs;
 use crate::storage::blobs::{CronLogs, LogWriter};
 use crate::wall_clock::WallClock;
 
-/// The timeout for connecting to an instance or a node if there is another to try. It normally needs
-/// milliseconds.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
-/// The timeout for the last instance or node, whose machine may only be busy.
-pub(super) const LAST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for connecting to an instance if there is another to try. It normally needs milliseconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
+/// The timeout for the last instance, whose machine may only be busy.
+const LAST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
-pub(super) const NOT_SENT: &str = "not sent: the pacemaker was stopped or deposed after it had recorded the run";
+const NOT_SENT: &str = "not sent: the pacemaker was stopped or deposed after it had recorded the run";
 /// The most redirects in one attempt: some add a slash to a path, or look up a session.
 const REDIRECTS_MAX: usize = 5;
 
@@ -120,17 +118,16 @@ pub(super) struct AttemptResult {
 
 /// The progress of a running attempt.
 #[derive(Debug)]
-pub(super) struct AttemptProgress {
+struct AttemptProgress {
     instance: Option<InstanceId>,
     status: Option<u16>,
-    pub(super) log: LogWriter,
+    log: LogWriter,
 }
 
 impl CronCaller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
     pub(super) async fn run_attempt(&self, attempt: Attempt, stop: oneshot::Receiver<Stop>) -> AttemptResult {
         let CronCall { run, attempt: number, timeout, .. } = attempt.call;
-        let is_command = attempt.call.command.is_some();
         let mut progress = AttemptProgress { instance: None, status: None, log: self.logs.begin(run).await };
 
         let limit = attempt.recorded.time_left(timeout);
@@ -138,10 +135,7 @@ impl CronCaller {
             if limit.is_zero() {
                 return (CronResult::Lost, NOT_SENT.to_owned());
             }
-            match attempt.call.command.clone() {
-                Some(command) => self.run_command(&command, attempt, &mut progress).await,
-                None => self.perform(attempt, &mut progress).await,
-            }
+            self.perform(attempt, &mut progress).await
         };
         let performing = tokio::time::timeout(limit, performing);
         let performed = tokio::select! {
@@ -153,7 +147,6 @@ impl CronCaller {
         let mut stopped = None;
         let (result, message) = match performed {
             Ok(Ok(verdict)) => verdict,
-            Ok(Err(_)) if is_command => (CronResult::TimedOut, assigned::timeout_message(timeout)),
             Ok(Err(_)) => {
                 let message = timeout_message(progress.status, progress.instance, timeout);
                 (CronResult::TimedOut, message)

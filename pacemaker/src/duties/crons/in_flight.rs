@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use super::assigned::{AssignOutcome, CommandAssigner};
+use super::assigned::CommandAssigner;
 use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop};
 use super::reports::{PendingReport, Reporter};
 use super::verdict::Verdict;
@@ -108,19 +108,20 @@ impl InFlight {
         let reporter = self.reporter.clone();
         let metrics = self.metrics.clone();
 
-        let (stop, mut stopped) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
         let performing = async move {
-            let outcome = tokio::select! {
-                biased;
-                outcome = assigner.assign(&attempt.call) => outcome,
-                _ = &mut stopped => return,
-            };
+            let report = match &attempt.call.command {
+                None => perform(&caller, &metrics, attempt, stopped).await,
+                Some(command) => {
+                    let assigned = tokio::select! {
+                        biased;
+                        assigned = assigner.assign(&attempt.call, command) => assigned,
+                        _ = stopped => return,
+                    };
+                    let Err(reason) = assigned else { return };
 
-            let report = match outcome {
-                AssignOutcome::Done => None,
-                AssignOutcome::NotAssigned => perform(&caller, &metrics, attempt, stopped).await,
-                AssignOutcome::Refused(reason) => {
                     metrics.cron_runs.get_or_create(&CronLabel { outcome: result_name(CronResult::Failed) }).inc();
+                    tracing::info!(%run, attempt = number, reason, "could not start the command of a cron");
                     let grant = CronGrant { run, attempt: number };
                     Some(unsent_report(grant, caller.wall.now(), (CronResult::Failed, reason)))
                 }

@@ -91,7 +91,6 @@ impl Submission {
                 imports,
                 seeds: project.seeds,
                 observation: project.observation,
-                is_observed_by_caller: false,
             },
             plan: mask_secrets(project.plan, project.settings.iter().chain(&project.imports)),
             confirms: body.confirms,

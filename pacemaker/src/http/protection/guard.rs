@@ -35,7 +35,6 @@ use super::unkept::{UnkeptFiles, await_keeping};
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::comparison::TryOut;
-use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::{BodyShape, EndpointDeclaration};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, buckets, comparison};
@@ -269,7 +268,6 @@ impl Guard {
                 request: PointRequest { application, depth, id: id.clone(), disk },
                 before: format!("{author}: {}", summary.unwrap_or_else(|| request.summary(self.endpoint.action))),
                 is_stream: matches!(self.endpoint.body, BodyShape::Octets),
-                is_from_older_pm: is_from_older_pm(&request.parts.headers, Feature::WholePoints),
             })
             .collect()
     }

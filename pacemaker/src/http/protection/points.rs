@@ -30,7 +30,6 @@ pub(super) struct PointMaker<'a> {
     /// The operation, with its author.
     pub(super) before: String,
     pub(super) is_stream: bool,
-    pub(super) is_from_older_pm: bool,
 }
 
 /// The result of an attempt to make a point.
@@ -146,13 +145,7 @@ impl PointMaker<'_> {
         let point = points.iter().rfind(|point| point.before.iter().any(is_own)).or_else(|| points.last())?;
         let command = point.undo_command(&state.application_argument(id));
 
-        let explanation = if !point.is_setting {
-            point.to_string()
-        } else if self.is_from_older_pm {
-            "this needs the cluster's version of `pm`".to_owned()
-        } else {
-            "the data stays as it is".to_owned()
-        };
+        let explanation = if point.is_setting { "the data stays as it is".to_owned() } else { point.to_string() };
         Some(format!("to undo this: `{command}` ({explanation})"))
     }
 }

@@ -10,7 +10,7 @@ use pacemaker_core::records::crons::CronRun;
 use pacemaker_core::records::crons::decision::{CronReport, CronResult};
 
 /// Passes on in variables what a request has in its headers.
-pub fn add_variables(instance: &mut AssignedInstance, run: RunId, scheduled: Timestamp, attempt: u32) {
+pub(crate) fn add_variables(instance: &mut AssignedInstance, run: RunId, scheduled: Timestamp, attempt: u32) {
     instance.env.insert("PM_CRON_RUN".to_owned(), run.to_string());
     instance.env.insert("PM_CRON_SCHEDULED".to_owned(), scheduled.to_string());
     instance.env.insert("PM_CRON_ATTEMPT".to_owned(), attempt.to_string());
@@ -41,7 +41,7 @@ fn report_of(run: &CronRun, heart: &HeartReport, wall: Timestamp) -> Option<Cron
 }
 
 /// The result of an attempt whose command has ended like this, and one sentence about it.
-pub fn classify(end: &RunEnd) -> (CronResult, String) {
+fn classify(end: &RunEnd) -> (CronResult, String) {
     match end.code {
         Some(0) => (CronResult::Succeeded, "exit code 0".to_owned()),
         Some(code) => (CronResult::Failed, format!("exit code {code}")),

@@ -183,7 +183,7 @@ impl<'a> Draft<'a> {
     /// The observation that the job ends with: the one that the caller asks for, or a blank one for a planned upload.
     fn observation(&self) -> Option<Observation> {
         let options = &self.request.options;
-        if !options.promote || options.is_observed_by_caller || !self.state.supports(Feature::FirstStarts) {
+        if !options.promote || !self.state.supports(Feature::FirstStarts) {
             return None;
         }
 

@@ -15,7 +15,6 @@ use common::api::cluster_backups::{
     ACCEPT_RISK, BucketAddress, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
     RiskRequest,
 };
-use common::protocol::Feature;
 use common::secret::Secret;
 use common::size::ByteSize;
 use common::time::Span;
@@ -186,7 +185,7 @@ pub(crate) fn missing_packages(count: usize) -> Option<String> {
 
 /// Orders a backup into the bucket, and waits for it.
 async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments) -> CommandResult {
-    let encrypt = chosen_encryption(connection, arguments).await?;
+    let encrypt = (arguments.encrypt || arguments.no_encrypt).then_some(arguments.encrypt);
     let needs_new_passphrase = arguments.new_passphrase || !view(connection).await?.has_passphrase;
     let should_prompt = needs_new_passphrase || arguments.encrypt;
     if !should_prompt && Secrets::new(ACTION).has_piped_input()? {
@@ -210,7 +209,7 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     };
 
     // The services must wait for a request that may turn encryption on, or their backups would be readable.
-    if should_prompt && !arguments.no_encrypt && connection.supports(Feature::EncryptedBuckets, ACTION).await? {
+    if should_prompt && !arguments.no_encrypt {
         request.with_services = !arguments.skip_services;
     } else {
         services::prepare(connection, arguments).await?;
@@ -235,22 +234,6 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     }
 
     Ok(())
-}
-
-/// The encryption that the flags ask for. Older clusters never encrypt, and would refuse the field.
-async fn chosen_encryption(connection: &Connection, arguments: &BackupArguments) -> CommandResult<Option<bool>> {
-    if !arguments.encrypt && !arguments.no_encrypt {
-        return Ok(None);
-    }
-
-    if connection.supports(Feature::EncryptedBuckets, ACTION).await? {
-        return Ok(Some(arguments.encrypt));
-    }
-    if arguments.encrypt {
-        let error = CommandError::failed("encrypt the bucket", "not every pacemaker supports that yet");
-        return Err(error.next("run `pm cluster upgrade` first"));
-    }
-    Ok(None)
 }
 
 /// Waits until the backup that was ordered is in the bucket and checked.

@@ -2,12 +2,11 @@
 
 use clap::Args;
 use common::api::moves::{InstanceMove, PLAN, REBALANCE};
-use common::protocol::Feature;
 
 use crate::commands::job;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The code with which a failed move has always ended this command.
@@ -29,11 +28,6 @@ pub(super) async fn run(connection: &Connection, arguments: &RebalanceArguments)
     let should_start = !arguments.dry_run && (arguments.detach || !moves.is_empty());
     if should_start {
         let action = REBALANCE.action;
-        if !connection.supports(Feature::Rebalancing, action).await? {
-            return Err(CommandError::failed(action, "the cluster is older than this `pm`")
-                .next("use the cluster's version of `pm`, or run `pm cluster upgrade`"));
-        }
-
         let started = connection.change(&REBALANCE, (), &(), action).await?;
         if arguments.detach {
             return job::finish(connection, &started, action, true).await;

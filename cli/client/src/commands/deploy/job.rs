@@ -12,7 +12,6 @@ use crate::commands::rehearsal;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::CommandResult;
-use crate::older_clusters::hint_at_old_cluster;
 use crate::terminal::suggestion::with_workspace;
 
 /// The topics of notices about the cluster's decisions. Notices about the manifest have already been printed.
@@ -63,9 +62,7 @@ impl StartedDeployment<'_> {
         let is_first = before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
         let view = match follow(connection, job, action).await {
             Ok(view) => view,
-            Err(error) => {
-                return Err(advice::explain(connection, application, hint_at_old_cluster(error)).await);
-            }
+            Err(error) => return Err(advice::explain(connection, application, error).await),
         };
 
         if view.job.is_safe_update() {

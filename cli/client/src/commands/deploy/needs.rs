@@ -4,13 +4,11 @@
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView};
+use common::api::settings::{LIST, SettingChange, SettingFilter, SettingView};
 use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
-use common::id::ApplicationName;
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
@@ -25,37 +23,21 @@ use crate::terminal::suggestion::with_workspace;
 /// The parts of an application that already exist in the cluster.
 pub(super) struct ApplicationInCluster {
     pub(super) existing: ExistingApplication,
-    /// False if the application runs without a plan, or if the cluster is too old for plans.
+    /// False if the application runs without a plan.
     pub(super) is_planned: bool,
 }
 
 /// The existing parts of an application.
 pub(super) async fn fetch_existing(
     connection: &Connection,
-    name: &ApplicationName,
     view: Option<&ApplicationView>,
     action: &str,
 ) -> CommandResult<ApplicationInCluster> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
-    let empty_change = ChangeSettings {
-        workspace: connection.workspace.clone(),
-        application: name.clone(),
-        changes: Vec::new(),
-        retry: None,
-    };
-    // A cluster supports references in variables if it supports comparisons, even if it refuses this empty change.
-    let is_older_cluster = view.filter(has_run).is_none()
-        && matches!(connection.compare(&CHANGE, (), &empty_change, action).await, Ok(None));
-    if is_older_cluster {
-        return Ok(ApplicationInCluster { existing: ExistingApplication::default(), is_planned: false });
-    }
-
     let workspaces = connection.get(&workspaces::LIST, (), action).await?;
     let workspace = workspaces.iter().find(|workspace| workspace.stub == connection.workspace);
     let mut existing = ExistingApplication {
         kept: view.filter(has_run).map(|view| view.keep.clone()),
-        must_keep_warm: !connection.supports(Feature::OptionalWarmth, action).await?,
-        must_stream_uploads: !connection.supports(Feature::BufferedUploads, action).await?,
         ..ExistingApplication::default()
     };
     if let Some(workspace) = workspace {

@@ -7,11 +7,10 @@ use common::api::{ApplicationView, DeployRequest, ProblemCode};
 use common::id::ApplicationName;
 use common::origin::Origin;
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use project::without_suggestions;
 
 use super::package::Package;
-use super::recognition::{ClusterSupport, recognize_for_cluster};
+use super::recognition::recognize_for_cluster;
 use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
 use crate::error::{CommandResult, code};
@@ -27,7 +26,6 @@ pub(super) struct Plan {
     pub(super) action: String,
     /// The lines that have been printed.
     pub(super) items: Vec<PlanItem>,
-    pub(super) support: ClusterSupport,
     /// The answers to questions, and the generated secrets.
     pub(super) settings: Vec<SettingChange>,
     origin: Option<Origin>,
@@ -47,36 +45,16 @@ impl Plan {
         let label = deployment.label.clone().unwrap_or_else(|| directory.display().to_string());
         let action = format!("deploy `{name}` from {label} to workspace `{}`", connection.workspace);
 
-        let supports_deployments = connection.supports(Feature::Deployments, &action).await?;
-        let support = if supports_deployments { ClusterSupport::Current } else { ClusterSupport::Older };
-        let manifest = recognize_for_cluster(connection, arguments, manifest, support).await?;
+        let manifest = recognize_for_cluster(connection, arguments, manifest).await?;
         let before = application_before(connection, &name).await;
 
-        let mut items = items_of(connection, &manifest, before.as_ref());
-        if support == ClusterSupport::Older {
-            items.extend(manifest.needs.image_databases.iter().map(|path| {
-                PlanItem::warning(format!(
-                    "`{path}` is lost at each deployment until the cluster is upgraded: \
-                     `pm deploy --translate` keeps it"
-                ))
-            }));
-        }
+        let items = items_of(connection, &manifest, before.as_ref());
 
         let mut observation = observation_of(deployment, &manifest);
         let has_kept_paths = before.as_ref().is_some_and(|view| !view.keep.is_empty());
         // The cluster observes a planned manifest anyway. Any other manifest is only checked for hidden files.
         if observation.is_none() && has_kept_paths && !manifest.checked.spec.has_current_plan() {
             observation.get_or_insert_default().skips_visit = true;
-        }
-        if observation.is_some() && !connection.supports(Feature::FirstStarts, &action).await? {
-            observation = None;
-            let is_first = before.as_ref().is_none_or(|before| before.current.is_none());
-            if is_first && manifest.is_recognized() {
-                items.push(PlanItem::warning(
-                    "until the cluster is upgraded, it does not observe the first start: \
-                     `pm status` shows the files that must be kept",
-                ));
-            }
         }
 
         if manifest.is_recognized() {
@@ -103,7 +81,6 @@ impl Plan {
             before,
             action,
             items,
-            support,
             observation,
         })
     }
@@ -129,7 +106,13 @@ impl Plan {
             rehearsal: arguments.rehearse.then(|| arguments.rehearsal.options()),
             revision: deployment.revision(),
             origin: self.origin.clone(),
-            project: ProjectFacts::default(),
+            project: ProjectFacts {
+                plan: self.items.iter().cloned().chain(package.notices.iter().map(PlanItem::notice)).collect(),
+                settings: self.settings.clone(),
+                imports: settings::imports(manifest),
+                seeds: package.seeds.clone(),
+                observation: self.observation.clone(),
+            },
             confirms: None,
         };
 
@@ -141,17 +124,7 @@ impl Plan {
             request.suggested_services = databases.map(SuggestedService::from).collect();
         }
 
-        if self.support == ClusterSupport::Current {
-            request.suggested_keep.extend(manifest.needs.image_databases.iter().cloned());
-            let package_notices = package.notices.iter().map(PlanItem::notice);
-            request.project = ProjectFacts {
-                plan: self.items.iter().cloned().chain(package_notices).collect(),
-                settings: self.settings.clone(),
-                imports: settings::imports(manifest),
-                seeds: package.seeds.clone(),
-                observation: self.observation.clone(),
-            };
-        }
+        request.suggested_keep.extend(manifest.needs.image_databases.iter().cloned());
         request
     }
 }

@@ -19,15 +19,6 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest};
 use crate::projects::recognition::{self, ApproachArguments, RecognitionOptions};
 
-/// Whether a cluster supports the current form of deployment requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ClusterSupport {
-    /// Every node takes settings together with a deployment, and fills images and commands from them.
-    Current,
-    /// Some node has not been upgraded yet.
-    Older,
-}
-
 pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
     let action = &*deploy_action(directory);
@@ -97,7 +88,6 @@ pub(super) async fn recognize_for_cluster(
     connection: &Connection,
     arguments: &DeployArguments,
     manifest: Manifest,
-    support: ClusterSupport,
 ) -> CommandResult<Manifest> {
     if !manifest.is_recognized() {
         return Ok(manifest);
@@ -108,7 +98,7 @@ pub(super) async fn recognize_for_cluster(
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
     let ApplicationInCluster { mut existing, is_planned } =
-        needs::fetch_existing(connection, name, before.as_ref(), &action).await?;
+        needs::fetch_existing(connection, before.as_ref(), &action).await?;
 
     let approach = arguments.approach.chosen().unwrap_or_else(|| approach_of(before.as_ref()));
     if matches!(approach, Approach::Best | Approach::Dockerfile) {
@@ -127,11 +117,7 @@ pub(super) async fn recognize_for_cluster(
             toolchains: toolchains.map(|toolchains| Toolchains { available, ..toolchains }),
             approach,
             existing: is_planned.then_some(existing),
-            compose: ComposeOptions {
-                existing: Some(existing),
-                follows_settings: support == ClusterSupport::Current,
-                ..flags.options().compose
-            },
+            compose: ComposeOptions { existing: Some(existing), follows_settings: true, ..flags.options().compose },
             ..flags.options()
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
@@ -181,7 +167,7 @@ fn toolchains<'a>(runtimes: &[RuntimeView], application: Option<&'a ApplicationV
     })
 }
 
-/// The override of the command of `web`; none if the cluster is too old to report overrides.
+/// The override of the command of `web`, if it has one.
 async fn start_command(connection: &Connection, name: &ApplicationName) -> Option<String> {
     let document = definitions::fetch(connection, Some(name)).await.ok()?;
     let mut overrides = document.applications.into_values().next()?.set;

@@ -6,8 +6,7 @@ use common::digest::Digest;
 
 use super::package::Package;
 use super::plan::Plan;
-use super::recognition::ClusterSupport;
-use super::{Deployment, Skip, find, older_cluster};
+use super::{Deployment, Skip, find};
 use crate::connection::queue::{wait_for, when_idle};
 use crate::connection::review::STALE_COMPARISON_REASON;
 use crate::connection::{Connection, idempotency_key};
@@ -25,10 +24,6 @@ impl DeploymentStarter<'_> {
     /// Starts the deployment that the user has seen. If the application changes in between, the user sees a new
     /// comparison.
     pub(super) async fn confirm_and_send(&self, mut request: DeployRequest) -> CommandResult<JobStarted> {
-        if self.plan.support == ClusterSupport::Older {
-            older_cluster::store_settings(self.connection, self.plan).await?;
-        }
-
         loop {
             request.confirms = None;
             request.confirms =
@@ -58,7 +53,7 @@ impl DeploymentStarter<'_> {
             wait_for(connection, name, job).await?;
         }
 
-        let dry_run = connection.compare(&DEPLOY, (), request, action).await?.unwrap_or_default();
+        let dry_run = connection.compare(&DEPLOY, (), request, action).await?;
         if connection.review.is_dry_run {
             // The lines that the request brought along have already been printed.
             for decision in dry_run.plan.iter().skip(request.project.plan.len()) {
@@ -68,8 +63,7 @@ impl DeploymentStarter<'_> {
         connection.ask_for_consent(&dry_run, action)?;
 
         let is_read = connection.asks_for_confirmation() || connection.confirms.borrow().is_some();
-        let is_confirmed = is_read && self.plan.support == ClusterSupport::Current;
-        Ok(if is_confirmed { dry_run.id } else { None })
+        Ok(if is_read { dry_run.id } else { None })
     }
 
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
@@ -77,34 +71,6 @@ impl DeploymentStarter<'_> {
     /// Trying before the upload saves a request: after a mistake elsewhere, the cluster usually has the package.
     async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
         let response = self.send_once(request).await?;
-
-        let needs_protocol_3 = request.origin.is_some()
-            || !request.suggested_keep.is_empty()
-            || !request.suggested_services.is_empty()
-            || request.unless_unchanged;
-        let has_newer_fields = needs_protocol_3 || request.revision.is_some();
-        if has_newer_fields && response.as_ref().is_err_and(is_unknown_field) {
-            for service in &request.suggested_services {
-                self.connection.inform(&format!(
-                    "notice: this cluster is too old to add databases by itself; \
-                     if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
-                    self.plan.application(),
-                    service.name,
-                    service.plugin
-                ));
-            }
-            let older_request = DeployRequest {
-                origin: None,
-                suggested_keep: Vec::new(),
-                suggested_services: Vec::new(),
-                unless_unchanged: false,
-                // Protocol version 2 already supports revisions.
-                revision: if needs_protocol_3 { request.revision.clone() } else { None },
-                ..request.clone()
-            };
-            return Box::pin(self.send(&older_request)).await;
-        }
-
         let failed = self.connection.failed(&self.plan.action);
         match response {
             Err(error) if is_unknown_package(&error) => {
@@ -121,8 +87,8 @@ impl DeploymentStarter<'_> {
             self.check_current(request).await?;
             let key = idempotency_key()?;
             match self.connection.client.deploy(request, &key).await {
-                // The caller recovers from these two errors.
-                Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => Ok(Err(error)),
+                // The caller recovers from this error.
+                Err(error) if is_unknown_package(&error) => Ok(Err(error)),
                 result => result.map(Ok).map_err(self.connection.failed(&self.plan.action)),
             }
         };
@@ -156,11 +122,6 @@ impl DeploymentStarter<'_> {
         }
         Ok(())
     }
-}
-
-/// True if the cluster has not been upgraded yet, and does not know origins or revisions.
-fn is_unknown_field(error: &pacemaker_client::Error) -> bool {
-    error.problem().is_some_and(|problem| problem.code == ProblemCode::BodyInvalid)
 }
 
 fn is_unknown_package(error: &pacemaker_client::Error) -> bool {

@@ -3,13 +3,12 @@
 use common::api::ApplicationView;
 use common::api::protection::{RETURN, ReturnPoint, ReturnRequest, VIEW};
 use common::id::ApplicationName;
-use common::protocol::Feature;
 
 use crate::commands::job;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::output::local;
 use crate::terminal::suggestion::application_argument;
@@ -30,9 +29,6 @@ impl Restore<'_> {
         let connection = self.connection;
         let id = self.application.id;
         let action = format!("restore point {} of `{}`", self.point.number, self.name);
-        if !connection.supports(Feature::WholePoints, &action).await? {
-            return Err(self.steps_for_older_cluster(&action));
-        }
 
         let start = async || {
             self.confirm(&action).await?;
@@ -64,7 +60,7 @@ impl Restore<'_> {
         }
 
         let dry_run = connection.compare(&RETURN, id, &self.request, action).await?;
-        connection.show_comparison(&dry_run.unwrap_or_default())?;
+        connection.show_comparison(&dry_run)?;
         let command = format!("pm protect {} --restore {}", application_argument(self.application), self.point.number);
         let warning = format!(
             "This brings back {}. What was written since {} is set aside; `{command} --no-data` would keep it.",
@@ -95,25 +91,5 @@ impl Restore<'_> {
             local(from),
             undo_hint.unwrap_or_default()
         )
-    }
-
-    /// Names the commands that restore the point on a cluster that has no job for it.
-    fn steps_for_older_cluster(&self, action: &str) -> CommandError {
-        let application = application_argument(self.application);
-        let release = self.point.release.filter(|release| self.application.current != Some(*release));
-        let rollback = release.map(|release| format!("`pm rollback {application} --to={release}`"));
-        let mut steps: Vec<String> = rollback.into_iter().collect();
-        if self.restores_data() {
-            steps.extend(self.point.services.iter().map(|(service, backup)| match backup {
-                Some(number) => format!("`pm service restore {application} {service} --backup={number}`"),
-                None => format!("`pm service restore {application} {service} --to={}`", self.point.at),
-            }));
-        }
-
-        let error = CommandError::failed(action, "the cluster has not been upgraded to this version of `pm`");
-        if steps.is_empty() {
-            return error.next("run `pm cluster upgrade`");
-        }
-        error.next(format!("run `pm cluster upgrade`, or these commands: {}", steps.join(", then ")))
     }
 }

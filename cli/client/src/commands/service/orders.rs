@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use common::api::applications::{ApplicationView, RESTART, ServiceView, VIEW};
+use common::api::applications::{ApplicationView, ServiceView, VIEW};
 use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
 use common::api::services::{BackupView, OrderAccepted, OrderView, RESTORE, RestoreRequest, RestoredData};
 use common::id::{ApplicationId, JobId, ServiceName};
-use common::manifest::service::FILESYSTEM;
 use common::size::ByteSize;
 use common::time::Timestamp;
 use host::printable;
@@ -173,26 +172,7 @@ pub(crate) async fn run_restore(
 
     let names = (application.id, service.clone());
     let accepted = connection.change(&RESTORE, names, request, action).await?;
-    let job = accepted.job;
-    show_job(connection, job, action).await?;
-    let after = follow(connection, ServiceRef::new(application.id, service), accepted, action).await?;
-
-    let is_directory = after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
-    let has_new_files = after.is_used && request.copy.is_none() && is_directory;
-    let is_older_cluster = job.is_none() && restored_data(&after).is_none();
-    if has_new_files && is_older_cluster {
-        restart(connection, application).await?;
-    }
-
-    Ok(after)
-}
-
-/// Restarts an application, because its processes would keep writing to the replaced files that they have open. From
-/// protocol version 4 on, the cluster restarts the application itself.
-async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
-    let action = format!("restart `{}` after the restore", application.name);
-    let started = connection.change(&RESTART, application.id, &(), &action).await?;
-    crate::connection::follow::follow(connection, started.job, &action).await.map(|_| ())
+    complete(connection, ServiceRef::new(application.id, service), accepted, action).await
 }
 
 /// The message about a backup that was just made.
@@ -214,7 +194,7 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
     )
 }
 
-/// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
+/// The source of the restore that has just ended.
 pub(super) fn restored_data(service: &ServiceView) -> Option<RestoredData> {
     service.ended.as_ref()?.restored
 }

@@ -1,25 +1,21 @@
-//! Point-in-time recovery: turns the time of `pm service restore --to` into a backup.
-
-use std::time::Duration;
+//! Point-in-time recovery: reads the time of `pm service restore --to`, and describes archives.
 
 use common::api::NoQuery;
 use common::api::applications::{ApplicationView, ServiceView};
-use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest, RecoveryWindow};
+use common::api::recovery::{ARCHIVE, ArchiveView, RecoveryWindow};
 use common::manifest::service::POSTGRES;
 use common::size::ByteSize;
 use common::time::Timestamp;
 use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
 
-use super::orders::{ApplicationService, show_job};
+use super::orders::ApplicationService;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::local;
 
 /// The word for the latest time that can be recovered.
 const LATEST_KEYWORD: &str = "latest";
-/// The time between two requests for the state of a recovery.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Reads the time of `--to`, and refuses a time that the service's archive does not contain.
 pub(super) async fn parse_recoverable_time(
@@ -48,38 +44,7 @@ pub(super) async fn parse_recoverable_time(
     Ok(to)
 }
 
-/// Makes a backup of the data that a service had at a time, and returns its number. This is for older clusters, which
-/// cannot recover the data and restore it in one job.
-pub(super) async fn make_backup(
-    connection: &Connection,
-    ApplicationService { application, service }: &ApplicationService,
-    to: Timestamp,
-) -> CommandResult<u64> {
-    let action = format!("recover a service of `{}`", application.name);
-    let failed = |reason: String| CommandError::failed(&action, reason);
-    let names = (application.id, service.name.clone());
-    let fetch_archive = async || connection.get(&ARCHIVE, names.clone(), &action).await;
-
-    let request = RecoverRequest { to };
-    connection.change(&RECOVER, names.clone(), &request, &action).await?;
-    show_job(connection, fetch_archive().await?.job, &action).await?;
-
-    loop {
-        let Some(recovery) = fetch_archive().await?.recovery.filter(|recovery| recovery.to == to) else {
-            let reason = "another recovery has started since: `pm service show` lists the backups";
-            return Err(failed(reason.to_owned()));
-        };
-        if let Some(reason) = recovery.failure {
-            return Err(failed(reason));
-        }
-        if let Some(number) = recovery.backup {
-            return Ok(number);
-        }
-        host::delay(POLL_INTERVAL).await;
-    }
-}
-
-/// The archive of a PostgreSQL service. Pacemakers of an older release have none.
+/// The archive of a PostgreSQL service.
 pub(super) async fn archive(
     connection: &Connection,
     application: &ApplicationView,

@@ -2,18 +2,15 @@
 
 use common::api::ProblemCode;
 use common::api::applications::ServiceView;
-use common::api::backups::BackupReason;
 use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest};
 use common::id::ServiceName;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde_json::json;
 
 use super::orders::{
-    ApplicationService, RestoreTarget, ServiceRef, describe_time, make_temporary, restored_data, run_restore,
-    wait_until, warn_about_backup, warn_before_restore,
+    ApplicationService, RestoreTarget, ServiceRef, describe_time, restored_data, run_restore, wait_until,
+    warn_about_backup, warn_before_restore,
 };
-use super::recover;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::{CommandError, CommandResult};
@@ -100,27 +97,18 @@ impl DataSource<'_> {
         }
 
         let target = RestoreTarget { application, service: &service.name };
-        let backup = match self.moment {
-            Moment::Backup(number) => number,
-            // The cluster makes a backup of that moment and restores it, in one job.
-            moment if connection.supports(Feature::RestoreJobs, action).await? => {
-                match moment {
-                    Moment::Time(to) => request.to = Some(to),
-                    Moment::Backup(_) | Moment::Present => request.clone = true,
-                }
-                return run_job(connection, target, &request, action).await;
-            }
-            // An older cluster can only restore a backup, so make the backup first.
-            Moment::Time(to) => recover::make_backup(connection, self.service, to).await?,
-            Moment::Present => {
-                make_temporary(connection, source_application.id, &source_service.name, BackupReason::Clone).await?
-            }
+        match self.moment {
+            Moment::Backup(number) => request.backup = Some(number),
+            Moment::Time(to) => request.to = Some(to),
+            Moment::Present => request.clone = true,
+        }
+        let Some(backup) = request.backup else {
+            return run_job(connection, target, &request, action).await;
         };
 
-        request.backup = Some(backup);
         let after = run_restore(connection, target, &request, action)
             .await
-            .map_err(|error| suggest_exact_data(error, Moment::Backup(backup)))?;
+            .map_err(|error| suggest_exact_data(error, self.moment))?;
         Ok(RestoreOutcome { backup, service: after })
     }
 }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use common::api::applications::ServiceView;
 use common::api::standby::{CHOOSE_TAKEOVER, SET, StandbyRequest, StandbyView, TakeoverChoice};
-use common::protocol::Feature;
 use serde_json::json;
 
 use super::orders::{ApplicationService, ServiceRef, wait_until};
@@ -99,10 +98,6 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
 
     let names = (application.id, name.clone());
     if *automatic || *manual {
-        if !connection.supports(Feature::AutomaticTakeovers, &action).await? {
-            let reason = "the cluster is too old for `--automatic` and `--manual`";
-            return Err(CommandError::failed(action, reason).next("upgrade it with `pm cluster upgrade`"));
-        }
         connection.change(&CHOOSE_TAKEOVER, names, &TakeoverChoice { automatic: *automatic }, &action).await?;
     } else {
         connection.change(&SET, names, &StandbyRequest { wanted: !off }, &action).await?;

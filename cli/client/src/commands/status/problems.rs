@@ -5,7 +5,6 @@ use common::api::{ApplicationFilter, ApplicationView};
 use host::printable;
 
 use crate::connection::Connection;
-use crate::older_clusters;
 use crate::system::now;
 
 /// The last lines of a failed program's output that the status of one application shows.
@@ -14,8 +13,7 @@ const OUTPUT_LINES: usize = 5;
 /// The problems of applications, worst first.
 #[derive(Default)]
 pub(super) struct ProblemList {
-    /// None if the cluster could not list them, for example because its program is older.
-    problems: Option<Vec<ApplicationProblem>>,
+    problems: Vec<ApplicationProblem>,
 }
 
 impl ProblemList {
@@ -23,34 +21,27 @@ impl ProblemList {
     pub(super) async fn fetch(connection: &Connection, name: Option<&str>) -> Self {
         let filter = ApplicationFilter { workspace: Some(connection.workspace.clone()), name: name.map(str::to_owned) };
         let response = connection.client.get(&OF_ALL, (), &filter).await;
-        Self { problems: connection.optional(response, OF_ALL.action) }
+        Self { problems: connection.optional(response, OF_ALL.action).unwrap_or_default() }
     }
 
     /// The problems of one application.
     pub(super) fn of(&self, view: &ApplicationView) -> Vec<ApplicationProblem> {
-        self.problems.iter().flatten().filter(|problem| problem.application == view.id).cloned().collect()
+        self.problems.iter().filter(|problem| problem.application == view.id).cloned().collect()
     }
 
     pub(super) fn has_failed_deployment(&self) -> bool {
-        self.problems.iter().flatten().any(|problem| problem.kind == ProblemKind::FailedDeployment)
+        self.problems.iter().any(|problem| problem.kind == ProblemKind::FailedDeployment)
     }
 
     /// The problems and the advice for one application, with the end of the output of failed programs.
     pub(super) fn describe(&self, view: &ApplicationView) -> String {
-        if self.problems.is_none() {
-            return older_clusters::hint_at_problems(view).unwrap_or_default();
-        }
         self.of(view).iter().map(|problem| paragraph(&problem.with_last_lines(OUTPUT_LINES))).collect()
     }
 
     /// The problems of several applications, each after the name of its application. Of a program's output, only the
     /// error is shown.
     pub(super) fn summarize(&self, views: &[ApplicationView]) -> String {
-        let Some(problems) = &self.problems else {
-            return views.iter().filter_map(older_clusters::hint_at_problems).collect();
-        };
-
-        problems
+        self.problems
             .iter()
             // An unusual state has a line of its own.
             .filter(|problem| problem.severity != ProblemSeverity::Advice && problem.kind != ProblemKind::Unexplained)
@@ -94,12 +85,5 @@ mod tests {
 
         assert_eq!(summary, "chores: problem: the cron failed: answered 500 \u{fffd}[2J\n");
         assert!(description.ends_with("\nadvice: use a bucket\n"), "{description}");
-    }
-
-    #[test]
-    fn older_cluster_does_not_look_healthy_while_a_cron_fails() {
-        let list = ProblemList { problems: None };
-
-        assert_eq!(list.describe(&chores()), "chores has problems: `pm why chores` explains them\n");
     }
 }

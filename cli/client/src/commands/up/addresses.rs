@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::api::network::{PublicAddresses, SET_ADDRESSES};
 use common::network::is_private;
-use common::protocol::Feature;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -82,12 +81,7 @@ pub(super) async fn record(
     servers: &mut [Server<'_>],
     arguments: &UpArguments,
 ) -> CommandResult {
-    let client = &connection.client;
-    let (nodes, status) =
-        tokio::try_join!(client.nodes(), client.cluster_status()).map_err(connection.failed(ACTION))?;
-    if !status.protocol.supports(Feature::PublicAddresses) {
-        return Ok(());
-    }
+    let nodes = connection.nodes(ACTION).await?;
 
     for server in servers {
         let facts = server.facts.node.as_ref();

@@ -99,15 +99,6 @@ fn queue_of_rails_counts_only_if_it_runs_in_the_server() {
 }
 
 #[test]
-fn older_cluster_gets_a_warning_instead_of_a_key_that_it_would_refuse() {
-    let existing = ExistingApplication { must_keep_warm: true, ..ExistingApplication::default() };
-
-    let plan = plan_for(SCHEDULED_FLASK, &existing);
-
-    assert_has(&plan, &["!keep_warm", "until the cluster is upgraded, the previous release also runs them"]);
-}
-
-#[test]
 fn crontab_that_nothing_installs_is_named() {
     let page = ("index.php", "");
 

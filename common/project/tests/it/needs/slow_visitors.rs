@@ -92,10 +92,3 @@ fn older_plan_streams_and_has_no_threads() {
 
     assert_has(&plan_for(PLAIN_FLASK, &existing), &[STREAMS, "!threads"]);
 }
-
-#[test]
-fn older_cluster_gets_threads_but_not_the_key_that_it_would_refuse() {
-    let existing = ExistingApplication { must_stream_uploads: true, ..ExistingApplication::default() };
-
-    assert_has(&plan_for(PLAIN_FLASK, &existing), &[STREAMS, "--threads=8"]);
-}

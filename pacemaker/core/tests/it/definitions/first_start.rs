@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use common::api::applications::Observation;
 use common::application::keep::{self, KeptPath};
 use common::id::JobId;
 use common::job::{JobState, StepName};
@@ -157,12 +156,9 @@ fn run(world: &mut World, command: &Command) {
     assert_eq!(world.job(job).state, JobState::Succeeded);
 }
 
-/// The deployment of an older `pm`, which the cluster does not observe.
 fn unobserved_deployment(world: &mut World, line: &str) -> Command {
-    let mut request = requests::upload(world, DEFAULT, &manifest("", line, ""));
-    request.options.observation = Some(Observation::default());
-    request.options.is_observed_by_caller = true;
-    requests::derive(world, &request).unwrap()
+    let request = requests::upload(world, DEFAULT, &manifest("", line, ""));
+    requests::derive_unobserved(world, &request)
 }
 
 fn cluster_with_two_releases(line: &str) -> World {

@@ -104,6 +104,14 @@ pub(super) fn derive(world: &World, request: &DeploymentRequest) -> Request {
     derive_all(world, request).map(only_command)
 }
 
+/// A deployment whose job ends without an observation, even if its manifest is planned.
+pub(super) fn derive_unobserved(world: &World, request: &DeploymentRequest) -> Command {
+    let mut command = derive(world, request).unwrap();
+    let Command::Deployment(deployment) = &mut command else { panic!("{command:?} is not a deployment") };
+    deployment.observation = None;
+    command
+}
+
 fn only_command(derived: DerivedDeployment) -> Command {
     let [command] = <[Command; 1]>::try_from(derived.commands).unwrap();
     command

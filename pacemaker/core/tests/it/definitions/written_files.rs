@@ -33,9 +33,8 @@ fn written() -> WrittenData {
 
 /// A deployment that the cluster does not observe.
 fn deployment(world: &mut World, web: &str) -> Command {
-    let mut request = requests::upload(world, DEFAULT, &manifest("", web, ""));
-    request.options.is_observed_by_caller = true;
-    requests::derive(world, &request).unwrap()
+    let request = requests::upload(world, DEFAULT, &manifest("", web, ""));
+    requests::derive_unobserved(world, &request)
 }
 
 /// Runs a job whose search finds nothing.

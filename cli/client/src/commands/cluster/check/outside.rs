@@ -11,7 +11,6 @@ use tokio::time::timeout;
 
 use super::Finding;
 use super::trial::TRIAL_TYPE;
-use crate::older_clusters;
 
 /// The time after which a connection counts as dropped: enough to send its first packet twice.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -105,10 +104,7 @@ pub(super) async fn check_instance_port(
         Ok(view) if !view.is_closed => {
             Some("the cluster's firewall is open: run `pm cluster firewall close`".to_owned())
         }
-        Ok(view) => {
-            let failure = view.failures.get(&node.id).cloned();
-            failure.or_else(|| older_clusters::firewall_failure(view, node.id))
-        }
+        Ok(view) => view.failures.get(&node.id).cloned(),
     };
 
     let mut routes = routes(node);
