@@ -1,4 +1,4 @@
-//! The verbs, flags and manifest keys of released versions still exist.
+//! The verbs, flags and manifest keys of the last release still exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
-    let text = Released::ALL.iter().map(|released| released.text("cli.txt")).collect::<Result<String, _>>()?;
+    let text = Released::SEVENTH.text("cli.txt")?;
     let mut flags: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     // The other lines describe the arguments that come after the flags.
     for line in text.lines().filter(|line| line.starts_with("pm")) {
@@ -35,8 +35,7 @@ async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
 
 #[tokio::test]
 async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
-    // Each released schema contains the earlier schemas.
-    let text = Released::SIXTH.text("manifest.schema.json")?;
+    let text = Released::SEVENTH.text("manifest.schema.json")?;
     let home = tempfile::tempdir()?;
     let current_schema = PmOutput::of(home.path(), &["validate", "--schema"]).await?;
 

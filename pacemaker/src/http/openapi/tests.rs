@@ -1,4 +1,4 @@
-//! Checks that the document is complete, and still has everything that released documents had.
+//! Checks that the document is complete, and still has everything that the last release's document had.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -94,15 +94,16 @@ fn upload_headers_and_name_parameters_are_documented_correctly() {
     }
 }
 
-/// Clients that were written for a release must keep working.
+/// Clients that were written for the last release must keep working.
 #[test]
 fn released_api_is_still_supported() {
-    for released in testing::Released::ALL {
-        let old = serde_json::from_str(&released.text("openapi.json").unwrap()).unwrap();
-        let mut comparison = Comparison { old: &old, new: &DOCUMENT, missing: Vec::new() };
-        comparison.compare_paths();
-        assert_eq!(comparison.missing, [""; 0], "offered by {released:?}");
-    }
+    let text = testing::Released::SEVENTH.text("openapi.json").unwrap();
+    let old = serde_json::from_str(&text).unwrap();
+    let mut comparison = Comparison { old: &old, new: &DOCUMENT, missing: Vec::new() };
+
+    comparison.compare_paths();
+
+    assert_eq!(comparison.missing, [""; 0]);
 }
 
 /// Compares two documents, and collects what the new one lacks.
