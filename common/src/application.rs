@@ -291,7 +291,7 @@ pub struct SandboxSpec {
 }
 
 impl SandboxSpec {
-    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is set. The field is then omitted.
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -359,7 +359,7 @@ pub struct TimeoutsSpec {
 }
 
 impl TimeoutsSpec {
-    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is set. The field is then omitted.
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -377,7 +377,7 @@ pub struct HttpsSpec {
 }
 
 impl HttpsSpec {
-    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is set. The field is then omitted.
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -414,7 +414,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is limited. The field is then omitted.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

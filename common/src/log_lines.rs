@@ -11,7 +11,7 @@ const LINE_MAX_BYTES: usize = 64 * 1024;
 pub struct RawLine {
     /// The position of its first byte in the log.
     pub offset: u64,
-    /// When its first byte was written; none for jobs, and if its node runs an older `pm`.
+    /// When its first byte was written; none for jobs.
     pub time: Option<Timestamp>,
     /// The bytes.
     pub bytes: Vec<u8>,

@@ -105,14 +105,14 @@ impl FetchError {
         Self { code: "failed".to_owned(), why: why.into(), ..Self::default() }
     }
 
-    /// Parses the text that older programs send instead. Nothing else in this crate reads our own sentences.
+    /// Parses an error that is only text: an old record, or the output of a task that failed before it had a result.
     pub fn from_older_text(text: &str) -> Self {
         let rest = text.rsplit_once("\n  why: ").map_or(text, |(_, rest)| rest);
         let (why, next) = rest.rsplit_once("\n  next: ").unwrap_or((rest, ""));
         Self { next: (!next.is_empty()).then(|| next.trim().to_owned()), ..Self::new(why.trim()) }
     }
 
-    /// The text for older programs.
+    /// The text that is stored next to the fields, and that the API shows as `failure`.
     pub fn older_text(&self) -> String {
         let next = self.next.as_ref().map(|next| format!("\n  next: {next}"));
         format!("error: could not deploy\n  why: {}{}", self.why, next.unwrap_or_default())
@@ -125,7 +125,7 @@ pub struct FetchResult {
     /// The commit, which is also known if it could not be deployed.
     #[serde(flatten)]
     pub fetched: Fetched,
-    /// Set if the commit was not deployed. Older tasks only print their error.
+    /// Set if the commit was not deployed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The most bytes that the leader reads of a client's report, and of its notices. A client lists fewer statements.
 pub const RESTORE_REPORT_MAX_BYTES: usize = 4 << 20;
 
-/// The standard output of such a restore. The client also fails, so that an older leader does not swap the data in.
+/// The standard output of such a restore. The client also fails, because the restore is not complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncompleteRestore {
     /// The number of failed statements, and the first of them. The state keeps only the beginning.

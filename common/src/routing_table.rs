@@ -64,7 +64,7 @@ pub struct Route {
     /// How routers make browsers use HTTPS.
     #[serde(default, skip_serializing_if = "HttpsSpec::is_usual")]
     pub https: HttpsSpec,
-    /// True if routers receive a whole upload before they send it to an instance. Earlier routers ignore this.
+    /// True if routers receive a whole upload before they send it to an instance.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub buffers_uploads: bool,
     /// Other routes for paths of this hostname, by their beginning, which does not end with a slash.

@@ -83,7 +83,7 @@ impl<T> Default for Settings<T> {
 }
 
 impl<T> Settings<T> {
-    /// True if there are no settings. The field is then omitted, so that older programs can read the rest.
+    /// True if there are no settings. The field is then omitted.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty() && self.types.is_empty()
     }

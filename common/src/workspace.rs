@@ -63,7 +63,7 @@ pub struct WorkspacePolicy {
 }
 
 impl WorkspacePolicy {
-    /// True if there is no rule. The field is then omitted, so that older programs can read the rest.
+    /// True if there is no rule. The field is then omitted.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -83,7 +83,7 @@ pub struct WorkspaceLimits {
 }
 
 impl WorkspaceLimits {
-    /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is limited. The field is then omitted.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -18,7 +18,7 @@ mod clock;
 pub mod dev;
 mod directory;
 mod error;
-pub mod handover;
+mod handover;
 mod http;
 mod join;
 mod membership;

@@ -190,7 +190,7 @@ impl Start<'_> {
         config.cluster.clone_from(&self.identity.cluster);
         config.listen = self.plan.router;
         config.https = self.plan.https;
-        config.listeners_of = holder.or_else(|| handover::holder(self.directory.path()));
+        config.listeners_of = holder;
         config.trusted_clients = self.plan.trusted_clients.clone();
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;

@@ -7,7 +7,6 @@
 //!   pacemakers.json       the last known addresses of the pacemakers
 //!   founding.json         on the first node until its pacemaker has started the cluster
 //!   addresses.json        the addresses of API and router; written at each start, removed when stale
-//!   handover              while an upgrade restarts the agent: the process that keeps the router's ports open
 //!   tls/                  node.pem, node.key, ca.pem; on pacemakers ca.key
 //!   pm.log                the log of the roles
 //!   pacemaker/ heart/ router/   one per role, used only by that role

@@ -71,9 +71,6 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
             Err(_) => Value::Null,
         },
         Step::Uninstall(choice) => json!(uninstall::run(choice).await?),
-        Step::Upgrade => {
-            let ports = facts::read_node_facts()?.map(|node| node.router_ports()).unwrap_or_default();
-            json!(service::upgrade(&facts::data_directory()?, &ports).await?)
-        }
+        Step::Upgrade => json!(service::upgrade(&facts::data_directory()?).await?),
     })
 }

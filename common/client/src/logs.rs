@@ -50,7 +50,7 @@ pub struct LogChunk {
     pub next_offset: u64,
     /// True if the log is complete and has been read to its end.
     pub is_end: bool,
-    /// The times of its lines; none for jobs and crons, and from older nodes.
+    /// The times of its lines; none for jobs and crons.
     pub times: LogTimes,
 }
 

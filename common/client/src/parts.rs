@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use common::api::{NoQuery, packages};
+use common::api::packages;
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::parts::PartList;
@@ -19,18 +19,6 @@ const UPLOADS_AT_ONCE: usize = 4;
 const ROUNDS_MAX: u32 = 3;
 
 impl Client {
-    /// True if all nodes can read a package that consists of parts.
-    ///
-    /// # Errors
-    /// Only if no pacemaker has answered. One that does not know the question is too old.
-    pub async fn supports_parts(&self) -> Result<bool, Error> {
-        match self.get(&packages::PARTS_SUPPORT, (), &NoQuery {}).await {
-            Ok(support) => Ok(support.is_supported),
-            Err(error) if error.is_unreachable() => Err(error),
-            Err(_) => Ok(false),
-        }
-    }
-
     /// Stores a package if the cluster has all its parts, and otherwise returns the missing ones.
     ///
     /// # Errors

@@ -51,7 +51,7 @@ struct ReadyPacemaker {
 /// This node's key for forwarding requests.
 #[derive(Clone, Debug)]
 struct CachedKey {
-    /// Pacemakers of earlier releases issue no key.
+    /// None until a pacemaker has issued a key.
     key: Option<Secret>,
     requested_at: Instant,
 }

@@ -86,8 +86,8 @@ impl ExistingApplication {
 /// A type of an application's current release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExistingType {
-    /// True if it has hostnames; none if the cluster is too old to say.
-    pub is_public: Option<bool>,
+    /// True if it has hostnames.
+    pub is_public: bool,
     /// The port in its own network.
     pub port: Option<u16>,
     /// True for a service of a compose file that gets all variables of the application.

@@ -167,7 +167,7 @@ pub struct DeployRequest {
     pub source: Digest,
     /// If false, start the version next to the current one without promoting it.
     pub promote: bool,
-    /// The commit that the source was taken from. Pacemakers of the first release refuse this field.
+    /// The commit that the source was taken from.
     pub revision: Option<Revision>,
     /// Where the source comes from. Pacemakers of the first two releases refuse this field.
     pub origin: Option<Origin>,
@@ -188,9 +188,9 @@ pub struct DeployRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
     /// If given, the release is built and then rehearsed, and does not start in production. `promote` and `backup` must
-    /// be false. Pacemakers before protocol version 7 refuse this field.
+    /// be false.
     pub rehearsal: Option<RehearsalOptions>,
-    /// The facts of the project that are not in its manifest. Pacemakers before protocol version 5 refuse this field.
+    /// The facts of the project that are not in its manifest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub project: ProjectFacts,
     /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
@@ -626,7 +626,7 @@ pub struct InstanceTypeView {
     /// The paths of its image's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
-    /// True if it has hostnames. Older clusters leave this out.
+    /// True if it has hostnames.
     pub is_public: Option<bool>,
     /// True if newer images are deployed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

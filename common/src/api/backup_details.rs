@@ -96,9 +96,8 @@ impl BackupReport {
     /// The longest report, as JSON. The leader keeps only the last 2,000 bytes of standard error.
     pub const MAX_BYTES: usize = 1_900;
 
-    /// Reads a client's last line. Before protocol version 7, that line has only the consistency of the files.
+    /// Reads a client's last line. Only the client of a directory reports anything.
     pub fn parse(line: &str) -> Self {
-        serde_json::from_str(line)
-            .unwrap_or_else(|_| Self { consistency: serde_json::from_str(line).ok(), warnings: Vec::new() })
+        serde_json::from_str(line).unwrap_or_default()
     }
 }

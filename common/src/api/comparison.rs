@@ -23,7 +23,7 @@ pub fn dry_run_path(path: &str) -> String {
 pub struct DryRun {
     /// The effects that the request would have.
     pub comparison: Vec<Difference>,
-    /// The ID of the comparison, which a deployment can name in `confirms`. Older pacemakers have none.
+    /// The ID of the comparison, which a deployment can name in `confirms`.
     pub id: Option<Digest>,
     /// The conclusions, notices and warnings of a deployment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -84,14 +84,15 @@ pub struct DiskMeasurement {
     pub total: u64,
     /// The bytes of the parts that may belong to an application.
     pub parts: Vec<(DiskPart, u64)>,
-    /// More such parts, of kinds that pacemakers before protocol version 6 cannot read.
-    #[serde(default)]
+    /// More such parts.
+    // Upgrade from format 7: its nodes report three kinds of parts here.
+    #[serde(default, skip_serializing)]
     pub newer_parts: Vec<(DiskPart, u64)>,
-    /// More such parts, of kinds that pacemakers before protocol version 7 cannot read.
-    #[serde(default)]
+    /// More such parts.
+    // Upgrade from format 7: its nodes report the parts of releases here.
+    #[serde(default, skip_serializing)]
     pub newest_parts: Vec<(DiskPart, u64)>,
-    /// Large files and directories that belong to no application. Nodes before protocol version 7 report none.
-    #[serde(default)]
+    /// Large files and directories that belong to no application.
     pub large_entries: Vec<LargeEntry>,
 }
 

@@ -57,6 +57,6 @@ pub struct LogDrainView {
     pub status: LogDrainStatus,
     /// The node on which that error occurred.
     pub error_node: Option<NodeId>,
-    /// The nodes whose figures are missing or out of date, because they are down or their `pm` is too old.
+    /// The nodes whose figures are missing or out of date, because they are down.
     pub silent_nodes: Vec<NodeId>,
 }

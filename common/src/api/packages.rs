@@ -83,6 +83,7 @@ pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .success_status(200);
 
 /// Ask whether a package may consist of parts.
+// Upgrade from format 7: its `pm` and its hearts ask before they pack.
 pub const PARTS_SUPPORT: Endpoint<(), NoQuery, (), Json<PartsSupport>> =
     Endpoint::get("/v1/parts", "ask for the format of packages", "Ask whether all nodes can read packages in parts")
         .access(SENDERS);
@@ -103,7 +104,7 @@ pub const LIST_PARTS: Endpoint<Digest, NoQuery, (), Json<PartList>> =
 /// Whether a package may consist of parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartsSupport {
-    /// False while a node that runs applications is too old to read parts, or its version is unknown.
+    /// Always true.
     pub is_supported: bool,
 }
 

@@ -58,7 +58,7 @@ macro_rules! codes {
 codes! {
     /// The request waits for an approver of protected applications.
     ApprovalRequired = "approval_required",
-    /// The body does not fit its schema. Older pacemakers answer this to a newer field.
+    /// The body does not fit its schema.
     BodyInvalid = "body_invalid",
     /// The application has another job.
     Busy = "busy",

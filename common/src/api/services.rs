@@ -179,7 +179,7 @@ pub struct OrderAccepted {
     pub order: u64,
     /// The managed server's service, if the result is shown there instead of on this service.
     pub at: Option<Origin>,
-    /// The job that carries it out; omitted while the cluster is being upgraded, or if it has ended already.
+    /// The job that carries it out; omitted if it has ended already.
     pub job: Option<JobId>,
 }
 
@@ -205,7 +205,7 @@ pub struct EndedOrder {
     pub at: Timestamp,
     /// Why the order failed; omitted if it succeeded.
     pub failure: Option<String>,
-    /// The kind of operation; omitted by older releases.
+    /// The kind of operation; omitted if an older version of `pm` recorded the result.
     pub task: Option<OrderView>,
     /// The data that a restore has loaded.
     pub restored: Option<RestoredData>,

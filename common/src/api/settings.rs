@@ -91,7 +91,7 @@ pub struct ChangeSettings {
     /// The changes. Other settings stay as they are.
     pub changes: Vec<SettingChange>,
     /// The number of the newest release, if that has failed while an older one is current. Its code is then deployed
-    /// again with the changes, and the current release is not restarted. Older pacemakers refuse this field.
+    /// again with the changes, and the current release is not restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<VersionNumber>,
 }
@@ -151,12 +151,6 @@ pub struct SettingView {
 }
 
 impl SettingView {
-    /// The service that the variable comes from. Pacemakers before protocol version 6 name it only in `source`.
-    pub fn service_name(&self) -> Option<&str> {
-        let named_in_source = || self.source.as_deref()?.strip_prefix("service ");
-        self.service.as_ref().map(ServiceName::as_str).or_else(named_in_source)
-    }
-
     /// The variable's source, and whether a setting among `variables` overrides it.
     pub fn describe_source(&self, variables: &[Self]) -> String {
         let overrides = |variable: &Self| {

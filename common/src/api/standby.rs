@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn activity_from_an_older_pacemaker_shows_the_limit_of_connections() {
+    fn activity_shows_the_limit_of_connections() {
         let json = r#"{"connections": 197, "connections_max": 200, "slow": []}"#;
 
         let activity: DatabaseActivity = serde_json::from_str(json).unwrap();

@@ -36,9 +36,6 @@ pub const STAGE: &str = ".pm-carrying";
 /// The directory of the store into which the heart puts the files of earlier instances.
 pub const EARLIER_FILES: &str = ".pm-earlier";
 
-/// The route of a heart that takes an application's ID and paths, and returns the bytes that it could carry over.
-pub const WRITTEN_BYTES: &str = "/v1/heart/written-bytes";
-
 /// The route of a heart that takes an application's ID and paths, and returns the [`FileVersion`]s there.
 pub const FILE_VERSIONS: &str = "/v1/heart/file-versions";
 /// The route of a heart that takes the instances of two releases, and returns the changed files that kept paths hide.

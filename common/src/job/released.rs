@@ -1,13 +1,14 @@
-//! The stored and sent form of a job, which has only the names of steps that the first release knew.
+//! The stored and sent form of a job, in which four steps have the names of other steps.
 //!
-//! Released programs cannot read other names. So each later step is written under the name of a released step that its
-//! kind of job does not have in that place, and is recognized again when it is read.
+//! Stored jobs have these names, and the manual promises them to scripts. Each is a name that its kind of job does not
+//! have in that place, so the step is recognized again when it is read. The list is closed: a new step is stored and
+//! sent under its true name.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Job, JobFailure, JobKind, StepName};
 
-/// Each later step, with a kind of job that has it, and its released name there.
+/// Each such step, with a kind of job that has it, and its released name there.
 const RELEASED_NAMES: [(StepName, JobKind, StepName); 12] = [
     (StepName::BackUp, JobKind::Backup, StepName::Services),
     (StepName::BackUp, JobKind::Delete, StepName::Package),

@@ -51,7 +51,7 @@ struct LogQuery {
     tail: Option<u64>,
     #[serde(default)]
     follow: bool,
-    /// The most timestamps to send. The limit comes from a header, because older hearts refuse unknown parameters.
+    /// The most timestamps to send. The limit comes from a header.
     #[serde(skip)]
     times: Option<usize>,
 }

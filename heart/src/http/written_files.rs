@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use common::application::keep::{DATA_PATHS, FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES};
+use common::application::keep::{DATA_PATHS, FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath};
 use common::application::written::{WRITTEN_DATA, WrittenData};
 use common::id::{ApplicationId, InstanceId};
 
@@ -18,21 +18,11 @@ use crate::machine::directories::Directories;
 
 pub(super) fn routes(directories: Directories) -> Router {
     Router::new()
-        .route(WRITTEN_BYTES, post(measure))
         .route(FILE_VERSIONS, post(list_versions))
         .route(HIDDEN_FILES, post(list_hidden))
         .route(DATA_PATHS, post(list_data))
         .route(WRITTEN_DATA, post(list_written))
         .with_state(directories)
-}
-
-/// Returns the total size of the files. Only older pacemakers request it.
-async fn measure(
-    directories: State<Directories>,
-    request: Json<(ApplicationId, Vec<KeptPath>)>,
-) -> Result<Json<u64>, StatusCode> {
-    let Json(files) = list_versions(directories, request).await?;
-    Ok(Json(files.iter().map(|file| file.bytes).fold(0, u64::saturating_add)))
 }
 
 async fn list_versions(

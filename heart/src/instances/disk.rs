@@ -125,7 +125,7 @@ impl DiskGuard {
             .iter()
             .flat_map(|assignment| &assignment.instances)
             .filter(|assigned| !assigned.is_server)
-            // Older pacemakers do not mark servers.
+            // An assignment that was stored before format 5 does not mark servers.
             .filter(|assigned| !assigned.runtime.plugin.as_str().starts_with(SERVER_PREFIX))
             .map(|assigned| (assigned.id, assigned.goal))
             .collect();

@@ -222,7 +222,7 @@ pub(crate) fn unusable(spec: &ImageSpec, error: &io::Error) -> Failure {
     failure(FailureCode::PackageRefused, text)
 }
 
-/// Moves the layers and configurations of a build's images into one directory. Nodes of protocol 6 do not look there.
+/// Moves the layers and configurations of a build's images into one directory.
 pub(crate) fn share_blobs(package: &Path) -> io::Result<()> {
     let images: Vec<_> = fs::read_dir(package.join(IMAGES_DIRECTORY))?.collect::<io::Result<_>>()?;
     let shared = package.join(IMAGES_DIRECTORY).join(SHARED_BLOBS);

@@ -171,7 +171,7 @@ impl<'a> AssignedProcess<'a> {
             limits: assigned.limits,
             log_limits: assigned.logs.unwrap_or_default().into(),
             filters_calls: assigned.filters_calls,
-            // Older pacemakers do not mark servers, so the name of the plugin counts too.
+            // An assignment that was stored before format 5 does not mark servers, so the plugin's name counts too.
             is_server: assigned.is_server || assigned.runtime.plugin.as_str().starts_with(SERVER_PREFIX),
         }
     }

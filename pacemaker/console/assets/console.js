@@ -410,8 +410,3 @@ if (document.querySelector("main[data-live]")) {
 for (const log of document.querySelectorAll(".log-frame .log")) showLog(log);
 for (const field of document.querySelectorAll(".search [name=until]")) convertUntil(field);
 for (const log of document.querySelectorAll("[data-follow]")) follow(log);
-const movedPage = document.querySelector('[data-moved=""]');
-if (movedPage) {
-  const section = document.querySelector(`[data-moved="${CSS.escape(location.hash.slice(1))}"]`);
-  location.replace(section?.href ?? movedPage.pathname + location.hash);
-}

@@ -44,7 +44,6 @@ impl InstanceLines {
         }
 
         let lines = lines.into_iter().map(|line| LogLine {
-            // Older nodes send no times.
             time: line.time.unwrap_or_default(),
             instance: Some(self.source.instance),
             instance_type: Some(self.source.instance_type.clone()),

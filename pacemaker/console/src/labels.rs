@@ -80,7 +80,6 @@ impl Status {
 /// The state of an application with these problems.
 pub(crate) fn app_status(view: &ApplicationView, problems: &[ApplicationProblem]) -> Status {
     let Some(condition) = &view.condition else {
-        // An older pacemaker has answered.
         return Status::new(Tone::Off, "Unknown");
     };
 

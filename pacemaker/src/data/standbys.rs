@@ -214,7 +214,6 @@ impl Duty for Rescues {
         let rescue = async {
             let ends = FileStream { application, from, to, copy: TEMPORARY_COPY };
             let number = number.to_string();
-            // A heart that is too old for `--also` refuses it, so nothing is forgotten until it is upgraded.
             let left_files = replica.read(|state| takeover::files_left_on(state, application, from));
             let also_flags: Vec<String> = left_files.iter().map(|number| format!("--also={number}")).collect();
             let [send, receive] = ["send", "receive"].map(|task| {

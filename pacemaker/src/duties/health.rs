@@ -54,7 +54,7 @@ pub(crate) fn start(duties: &mut Duties<'_>, examiner: Examiner) {
 }
 
 impl Examiner {
-    /// Requests a page. None if the heart cannot say, for example because its program is older.
+    /// Requests a page. None if the heart cannot say.
     pub(crate) async fn get(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
         let backend = &source.backend;
         if let Some(sleep) = &backend.sleep {

@@ -211,11 +211,8 @@ impl Repositories {
         };
 
         let url = request.url.clone();
-        // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
-        let folder_flag = (!request.folder.is_default()).then(|| "--folder".to_owned());
-        // The same goes for a commit whose checks have passed, and for a rehearsal.
         let commit_flag = due.wanted.commit.as_ref().map(|hash| format!("--commit={hash}"));
-        let flags = [folder_flag, commit_flag, rehearse_flag].into_iter().flatten();
+        let flags = [commit_flag, rehearse_flag].into_iter().flatten();
         let request = serde_json::to_string(&request).map_err(|error| RetryReason::Lost(error.to_string()))?;
 
         let token = self.issue_token(&workspace, &application).await?;

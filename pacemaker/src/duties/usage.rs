@@ -140,9 +140,7 @@ async fn measure(nodes: &NodeRequests, node: &Node, deadline: Instant) -> Result
 
     answer.await.map_err(|error: reqwest::Error| {
         tracing::debug!(node = node.id.0, %error, "could not get the disk usage of a node");
-        let reason = if error.status() == Some(http::StatusCode::NOT_FOUND) {
-            "its pm is too old"
-        } else if error.is_timeout() && !error.is_connect() {
+        let reason = if error.is_timeout() && !error.is_connect() {
             "it is still counting files: try again in a moment"
         } else {
             "it does not answer"

@@ -112,14 +112,10 @@ fn prepare_push_task(
         .get(AUTHORIZATION)
         .and_then(|header| secret_of(header, AcceptedSchemes::BearerOrBasic))
         .ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
-    let folder_flag = api.read(|state| {
-        let repository = state.deployed_to(&workspace, &application)?.repository.as_ref()?;
-        (!repository.folder.is_default()).then(|| "--folder".to_owned())
-    });
 
     let arguments = ["git", "answer", application.as_str()];
     Ok(DelegatedTask {
-        arguments: arguments.map(str::to_owned).into_iter().chain(folder_flag).collect(),
+        arguments: arguments.map(str::to_owned).into(),
         secrets: BTreeMap::from([("PM_TOKEN", Secret::new(token))]),
         workspace,
         application,

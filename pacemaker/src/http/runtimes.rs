@@ -11,7 +11,7 @@ use common::id::NodeId;
 use common::node::Node;
 use common::software::Software;
 use common::toolchain::Tool;
-use http::{Method, StatusCode};
+use http::Method;
 use pacemaker_core::command::{Command, RecordInstallation};
 use pacemaker_core::lookups::suitable_nodes;
 use serde::de::DeserializeOwned;
@@ -65,10 +65,7 @@ async fn install(api: Arc<Api>, call: Call<NodeId, NoQuery, InstallRequest>) -> 
 
 async fn forward<T: DeserializeOwned>(node: &Node, request: reqwest::RequestBuilder) -> ApiResult<T> {
     let response = async { request.timeout(NODE_TIMEOUT).send().await?.error_for_status()?.json().await };
-    response.await.map_err(|error: reqwest::Error| match error.status() {
-        Some(StatusCode::NOT_FOUND) => unreachable(node, "its pm is too old for this: run `pm cluster upgrade`"),
-        _ => unreachable(node, &host::error_chain(&error)),
-    })
+    response.await.map_err(|error: reqwest::Error| unreachable(node, &host::error_chain(&error)))
 }
 
 fn unreachable(node: &Node, reason: &str) -> Failure {

@@ -127,7 +127,7 @@ impl StatisticsCollector {
         answers
     }
 
-    /// None if the node does not answer, or if its program is too old.
+    /// None if the node does not answer.
     async fn query_one(&self, subjects: &StatisticsRequest, node: &Node) -> Option<Record> {
         let Window { from, step, count } = subjects.window;
         let query =

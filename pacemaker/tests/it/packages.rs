@@ -200,7 +200,6 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
 async fn user_cannot_name_the_part_of_another_user_without_uploading_it() {
     let (_directory, pacemaker) = fresh().await;
     let client = scoped_client(&pacemaker, "a token").await;
-    eventually("parts are supported", async || client.supports_parts().await.unwrap().then_some(())).await;
     let (file, foreign) = package(b"secret");
     pacemaker.administrator().upload_package(&foreign, file.path(), &|_| ()).await.unwrap();
     let list = PartList { parts: vec![foreign.clone()] };

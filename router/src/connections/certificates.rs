@@ -17,8 +17,7 @@ use crate::connections::certificate_file::CertificateFile;
 use crate::connections::tls::Tls;
 use crate::table::{Tables, WATCH_BACKOFF, wait_with_jitter};
 
-/// The wait before the next request to a cluster that has no certificates yet, because it runs an older release, or
-/// that has removed this node.
+/// The wait before the next request to a cluster that has removed this node.
 const REFUSED_DELAY: Duration = Duration::from_secs(60);
 /// If a watch returns nothing sooner than this, the pacemaker did not hold it open.
 const WATCH_MIN: Duration = Duration::from_secs(3);
@@ -107,10 +106,6 @@ impl CertificateWatcher {
         if self.tables.is_removed() {
             self.file.discard();
             self.tls.clear();
-            return NextStep::DelayLong;
-        }
-        if error.status() == Some(404) {
-            tracing::debug!("the pacemakers run a release without certificates");
             return NextStep::DelayLong;
         }
 

@@ -119,12 +119,7 @@ fn measure(data: &Path) -> DiskMeasurement {
     let large_entries = large_entries(data, fill.used / LARGE_SHARE, &mut counter);
     counter.add(data);
 
-    let (newest_parts, parts): (Vec<_>, Vec<_>) =
-        parts.into_iter().partition(|(part, _)| matches!(part, DiskPart::ReleasePart(_)));
-    let (newer_parts, parts) = parts
-        .into_iter()
-        .partition(|(part, _)| matches!(part, DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)));
-    DiskMeasurement { fill, total: counter.total(), parts, newer_parts, newest_parts, large_entries }
+    DiskMeasurement { fill, total: counter.total(), parts, large_entries, ..DiskMeasurement::default() }
 }
 
 /// The entries of the data directory that belong to no application, and take more than `min_bytes`.

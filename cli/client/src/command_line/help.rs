@@ -60,7 +60,7 @@ const OTHER_SECTIONS: [(&str, &str); 5] = [
     ("Machines", "dev up cluster node agent"),
 ];
 
-/// Verbs that the help shows below a group. They also work without the group's name, as they were released.
+/// Verbs that the help shows below a group. They also work without the group's name.
 pub const GROUPS: [(&str, &str); 7] = [
     ("app", "new validate exec publish export apply log-drain recovery delete undelete"),
     ("service", "offer"),

@@ -119,6 +119,6 @@ fn warnings(drain: &LogDrainView) -> impl Iterator<Item = String> {
     let silent = drain
         .silent_nodes
         .iter()
-        .map(move |node| format!("drain {id} has no current figures from node {node}, which may be down or too old\n"));
+        .map(move |node| format!("drain {id} has no current figures from node {node}, which may be down\n"));
     error.into_iter().chain(silent)
 }

@@ -105,7 +105,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
 
 /// The protection of an application, if it has one.
 pub(super) async fn find(connection: &Connection, application: &ApplicationView) -> Option<ProtectionView> {
-    // An older cluster has no such endpoint, and the rest of the status matters more than this part.
+    // A failure is ignored, because the rest of the status matters more than this part.
     connection.client.get(&VIEW, application.id, &NoQuery {}).await.ok().filter(|view| view.since.is_some())
 }
 

@@ -138,7 +138,7 @@ fn held_commit(view: &ApplicationView) -> Option<String> {
     Some(format!("{}: {}\n", view.name, printable(&reason)))
 }
 
-/// The state with its reason. Older pacemakers only say what is stopped.
+/// The state with its reason, or the parts that were stopped on purpose.
 fn state(view: &ApplicationView, problems: &[ApplicationProblem]) -> Option<String> {
     let stopped_parts = describe_stopped_parts(view);
     if let Some(condition) = &view.condition
@@ -265,7 +265,6 @@ fn tools(view: &ApplicationView) -> String {
 fn update_advice(view: &ApplicationView, tool_view: &ToolView) -> String {
     let tool = Tool::find(&tool_view.name);
     if tool.is_some_and(|tool| servers().any(|server| tool.runtime == Some(server.runtime))) {
-        // Older clusters do not send the command.
         let command = tool_view.upgrade_command.as_deref();
         return format!("`{}` updates it", command.unwrap_or("pm service upgrade"));
     }

@@ -74,7 +74,7 @@ pub(crate) struct UpArguments {
     #[command(flatten)]
     check: CheckArguments,
     /// The domain that generated hostnames end with; point its wildcard DNS record to the servers first.
-    #[arg(long, alias = "hostname", value_name = "HOSTNAME", value_parser = value::hostname)]
+    #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname)]
     domain: Option<HostPattern>,
     /// Without --domain, the public service that resolves names such as 203-0-113-7.SERVICE to that address.
     #[arg(

@@ -37,7 +37,6 @@ pub struct GlobalArguments {
     /// By default, `pm` trusts the one from the login, or else the authorities that this machine trusts.
     #[arg(
         long,
-        alias = "authority",
         global = true,
         env = "PM_CA",
         value_name = "FILE",

@@ -112,7 +112,6 @@ fn failure(connection: &Connection, view: &JobView, action: &str) -> CommandErro
         .iter()
         .map(|step| format!("`{}` {}", step.command, step.purpose))
         .reduce(|first, second| format!("{first}{separator}{second}"))
-        // Older clusters name no next steps.
         .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
 
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");

@@ -69,8 +69,6 @@ pub(super) fn export(path: &Path) -> Result<(), ToolError> {
 }
 
 /// Writes an archive of one moment to standard output, if that is possible, and reports on it.
-///
-/// A leader before protocol version 7 tolerates no fault. It would delete the sound backups to make room for this one.
 pub(super) fn back_up(path: &Path, tolerated: Option<FileFault>) -> Result<(), ToolError> {
     let scratch = tempfile::tempdir().map_err(copy_error)?;
     let copy = scratch.path().join("files");

@@ -7,10 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use agent::handover;
 use client::commands::machine::{InstalledProgram, PREVIOUS, PROGRAMS, UPLOADED};
 use client::error::{CommandError, CommandResult};
-use client::terminal::progress::write_stderr;
 use tokio::time::Instant;
 
 pub(super) const UNIT_FILE: &str = "/etc/systemd/system/paasmaker.service";
@@ -208,8 +206,8 @@ pub(super) async fn start(data: &Path) -> CommandResult {
     wait_for_agent(data).await
 }
 
-/// Installs this program, and restarts the agent while its router's `ports` stay open.
-pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
+/// Installs this program, and restarts the agent. Meanwhile, systemd keeps the router's ports open.
+pub(super) async fn upgrade(data: &Path) -> CommandResult {
     exempt_from_needrestart(Path::new(NEEDRESTART_RULE_FILE))?;
     if let Some(running) = running_program()
         && !is_this_program(&running)
@@ -218,20 +216,6 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
             .and_then(|old| replace(Path::new(PREVIOUS), old, 0o755))
             .map_err(|error| CommandError::file("keep the previous pm", &error))?;
     }
-
-    let listeners = main_process().map(|agent| handover::hold(data, agent, ports));
-    let _listeners = match listeners.transpose() {
-        Err(error) if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
-            write_stderr(&format!(
-                "notice: the router refuses connections during its restart, because the system cannot pass its \
-                 ports on: {error}"
-            ));
-            None
-        }
-        listeners => {
-            listeners.map_err(|error| CommandError::file("keep the router's ports open during the restart", &error))?
-        }
-    };
 
     std::env::current_exe()
         .and_then(|current_exe| replace_program(&current_exe, &program_path()))

@@ -261,7 +261,7 @@ fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
         "  web: {image: a:1, ports: ['1:80'], volumes: ['./up:/up:ro'], environment: {DB_PASSWORD: '${PW:?}', A: $B}}
   admin: {image: b:1, ports: ['2:80']}
   db: {image: 'postgres:17'}";
-    let running = ExistingType { is_public: Some(true), port: Some(80), shares_variables: true, has_instances: true };
+    let running = ExistingType { is_public: true, port: Some(80), shares_variables: true, has_instances: true };
     let mut existing = ExistingApplication {
         types: ["web", "admin"].map(|name| (name.to_owned(), running)).into(),
         databases: ["db".to_owned()].into(),
@@ -375,7 +375,7 @@ fn backends_and_tools_never_become_the_site_by_themselves() {
 
 #[test]
 fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
-    let worker = ExistingType { is_public: Some(false), port: None, shares_variables: true, has_instances: true };
+    let worker = ExistingType { is_public: false, port: None, shares_variables: true, has_instances: true };
     let existing = ExistingApplication {
         types: [("bot".to_owned(), worker)].into(),
         variables: [("COMPOSE_FILE".into(), "compose.yaml:more.yml".into())].into(),
@@ -458,7 +458,7 @@ fn build_with(files: &[(&str, &str)], existing: &ExistingApplication) -> Stack {
 
 /// An application that runs `site`, and has no settings.
 fn running_site() -> ExistingApplication {
-    let site = ExistingType { is_public: Some(true), port: Some(80), shares_variables: false, has_instances: true };
+    let site = ExistingType { is_public: true, port: Some(80), shares_variables: false, has_instances: true };
     ExistingApplication { types: [("site".to_owned(), site)].into(), ..ExistingApplication::default() }
 }
 

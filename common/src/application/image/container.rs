@@ -67,7 +67,7 @@ pub enum Readiness {
 }
 
 impl ContainerSpec {
-    /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
+    /// True if nothing is set. The field is then omitted.
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }

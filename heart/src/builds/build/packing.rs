@@ -33,7 +33,7 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
         let mut contents = list(directory.code()).await?;
-        let has_parts = contents.has_parts() && until_answered(cancelled, || self.client.supports_parts()).await?;
+        let has_parts = contents.has_parts();
         if has_parts && !assigned.images.is_empty() {
             let code = directory.code();
             blocking(move || share_blobs(&code)).await?;

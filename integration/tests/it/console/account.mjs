@@ -59,8 +59,4 @@ await tell(modules, pictures, async (open) => {
   // The manual needs no sign-in.
   await other.getByRole("link", { name: "Manual" }).click();
   assert.equal(await other.locator(":target").textContent(), "Signing in");
-
-  // A link of a released console leads to the section's new page.
-  await other.goto(new URL("/manual/docs/administration.md#audit-log", other.url()).href, { waitUntil: "commit" });
-  await other.waitForURL(/operations\/users.md#audit-log$/);
 });

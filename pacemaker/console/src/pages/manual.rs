@@ -20,9 +20,6 @@ use crate::page::{Page, Section, page};
 /// The list of all pages.
 const CONTENTS_PATH: &str = "/manual/docs/README.md";
 
-/// Released addresses below `docs/`, each with its current address. A section that is not listed has kept its anchor.
-const MOVED_ADDRESSES: &str = include_str!("manual/moved.txt");
-
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
         let path = format!("docs/images/{name}");
@@ -42,10 +39,6 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
-    if let Some(page) = moved_page(&path) {
-        return Ok(page);
-    }
-
     let bytes = visitor.console.manual.file(&path).ok_or_else(Refusal::no_such_page)?;
     let text = String::from_utf8_lossy(bytes);
     let title = text.lines().next().unwrap_or_default();
@@ -58,28 +51,6 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
             (PreEscaped(render(&text)))
         }
     }))
-}
-
-/// The links that replace a page. Only the browser knows the anchor, so the console's script picks the link.
-fn moved_page(path: &str) -> Option<Page> {
-    let name = path.strip_prefix("docs/")?;
-    let links: Vec<_> = MOVED_ADDRESSES
-        .lines()
-        .filter_map(|line| {
-            let (old, new) = line.split_once(' ')?;
-            let (page, anchor) = old.split_once('#').unwrap_or((old, ""));
-            (page == name).then_some((anchor, new))
-        })
-        .collect();
-    if links.is_empty() {
-        return None;
-    }
-
-    let content = html! {
-        h1 { "This page has moved" }
-        ul { @for (anchor, new) in &links { li { a data-moved=(anchor) href=(new) { (new) } } } }
-    };
-    Some(Page::new(Section::Manual, "Moved").fixed(content))
 }
 
 /// Converts Markdown to HTML, with the anchors that forges give to headings.
@@ -157,9 +128,6 @@ mod tests {
             check("docs/", link);
         }
         check("docs/", crate::pages::ACCOUNT_MANUAL);
-        for line in MOVED_ADDRESSES.lines() {
-            check("docs/", line.split_once(' ').unwrap().1);
-        }
         check("", CONTENTS_PATH.trim_start_matches("/manual/"));
     }
 

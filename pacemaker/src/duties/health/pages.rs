@@ -72,7 +72,7 @@ impl PageChecks {
 
         loop {
             ticker.tick().await;
-            // Older hearts refuse to ask a process again after the request has crashed it, so the last response counts.
+            // If the heart cannot say, the last response counts.
             let response: PageResponse = self.0.get(new, "/").await.or(last_response)?;
             let limit = grace_period(&response, pair.warm_up)?;
             if let Some(old) = &pair.old {

@@ -194,7 +194,6 @@ impl Repositories {
         };
 
         let ended = self.one_offs.run_task(task, stream::empty()).await?.finish().await;
-        serde_json::from_slice(&ended.output)
-            .map_err(|_| failed("its task failed: a heart may have stopped, or run an older pm"))
+        serde_json::from_slice(&ended.output).map_err(|_| failed("its task failed: a heart may have stopped"))
     }
 }

@@ -81,11 +81,11 @@ pub(super) async fn renew(api: &Api, digest: &Digest) -> ApiResult<u64> {
     Ok(size)
 }
 
-/// The failure for a node that asks for the bytes of a list, which only an old node does.
+/// The failure for a request for the bytes of a package that is only a list of parts.
 pub(super) fn not_an_archive(digest: &Digest) -> Failure {
     Failure::not_found(
         "package_not_found",
-        format!("Package {digest} consists of parts, which this node is too old to read: run `pm cluster upgrade`."),
+        format!("Package {digest} consists of parts: /v1/parts/{digest} lists them."),
     )
 }
 

@@ -41,8 +41,7 @@ pub(crate) async fn search_instances(
     results
 }
 
-/// Asks a node for the data that an instance has written. If it does not answer, its last report is used. An older node
-/// reports nothing.
+/// Asks a node for the data that an instance has written. If it does not answer, its last report is used.
 pub(super) async fn written_data(api: &Api, id: InstanceId, node: NodeId) -> WrittenData {
     let body = json!(id);
     if let Some(written) = ask::<WrittenData>(api, node, WRITTEN_DATA, &body).await {
@@ -53,7 +52,7 @@ pub(super) async fn written_data(api: &Api, id: InstanceId, node: NodeId) -> Wri
     reports.usage_of(id, node).map(|usage| usage.written.clone()).unwrap_or_default()
 }
 
-/// Asks a node; none if it does not answer, is too old, or has no heart.
+/// Asks a node; none if it does not answer or has no heart.
 pub(crate) async fn ask<T: DeserializeOwned>(api: &Api, node: NodeId, route: &str, body: &Value) -> Option<T> {
     let node = api.read(|state| state.node(node).cloned())?;
     let request = api.nodes.request(&node, Method::POST, route).ok()?;

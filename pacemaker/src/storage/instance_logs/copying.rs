@@ -101,7 +101,7 @@ impl InstanceLogs {
 
     async fn copy_heart(&self, heart: &Node, progress: &mut CopyProgress) -> io::Result<()> {
         let query = LogListQuery { since: progress.since };
-        // An older heart cannot list its logs.
+        // A heart that is still starting cannot list its logs.
         let Some(response) = send(self.get(heart, HEART_LIST.path)?.query(&query)).await? else {
             return Ok(());
         };

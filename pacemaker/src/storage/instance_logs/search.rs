@@ -170,7 +170,7 @@ async fn send(request: Option<RequestBuilder>, query: &NodeLogSearch) -> Reply {
 
     match response.status() {
         StatusCode::OK => Ok(log_entries(response.bytes_stream().map_err(io::Error::other))),
-        StatusCode::NOT_FOUND => Err("runs an older pm, or its role is starting"),
+        StatusCode::NOT_FOUND => Err("is still starting"),
         _ => Err("refused the search"),
     }
 }

@@ -220,7 +220,7 @@ fn run_view(state: &State, run: &CronRun) -> CronRunView {
             RunPhase::Running => CronRunState::Running,
             RunPhase::Backoff { .. } => CronRunState::Backoff,
             RunPhase::Succeeded => CronRunState::Succeeded,
-            // Released clients could not read another state.
+            // The API tells these apart by `is_aborted`.
             RunPhase::Failed | RunPhase::Aborted => CronRunState::Failed,
             RunPhase::TimedOut => CronRunState::TimedOut,
             RunPhase::Lost => CronRunState::Lost,

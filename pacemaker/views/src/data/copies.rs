@@ -25,7 +25,7 @@ pub(crate) fn copies_of_cluster(state: &State) -> Vec<DataCopy> {
 /// The backups of a service with their locations, in order of preference. Backups on a lost machine are left out.
 pub(crate) fn backup_views(state: &State, application: &Application, service: &ServiceName) -> Vec<BackupView> {
     let mut backups = Vec::from_iter(application.backups.get(service).into_iter().flat_map(Backups::by_preference));
-    // Older clients take the first one for the latest.
+    // The first backup is the one that a restore without a number takes.
     if let Some(position) = backups.iter().position(|backup| backup.may_be_latest()) {
         let latest = backups.remove(position);
         backups.insert(0, latest);

@@ -151,13 +151,7 @@ pub(crate) fn overload_advice(state: &State, instance: &Instance) -> String {
 /// How an instance last ended, its last output, and what its heart does next.
 fn failure_lines(state: &State, instance: &Instance) -> Vec<String> {
     let restarts = instance.seen.restarts;
-    let Some(failure) = &instance.seen.failure else {
-        // Hearts of the first protocol version do not report the failure of an instance that is running again.
-        if restarts == 0 {
-            return Vec::new();
-        }
-        return vec![format!("it was restarted {restarts} times since it last ran well")];
-    };
+    let Some(failure) = &instance.seen.failure else { return Vec::new() };
 
     let is_running = matches!(instance.seen.state, InstanceState::Starting | InstanceState::Running);
     let mut lines = vec![match (is_running, restarts) {

@@ -62,7 +62,6 @@ pub(crate) async fn run_checks(connection: &Connection, arguments: &CheckArgumen
         .filter(|node| node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved);
 
     connection.progress.spin("running a trial instance …");
-    // Older clusters have no isolation.
     let response = connection.client.get(&isolation::VIEW, (), &NoQuery {}).await;
     let isolation = connection.optional(response, "check the isolation of applications").filter(|view| view.is_on);
     let closed = isolation.as_ref().map(|view| closed_addresses(&nodes, &view.opened));
@@ -120,7 +119,7 @@ async fn check_nodes(
     arguments: &CheckArguments,
 ) -> Vec<Finding> {
     let response = connection.client.get(&VIEW, (), &NoQuery {}).await;
-    let firewall = response.map_err(|error| firewall_problem(error.status(), &connection.failed(VIEW.action)(error)));
+    let firewall = response.map_err(|error| connection.failed(VIEW.action)(error).to_string());
 
     let checks = nodes.iter().map(async |node| {
         let mut findings = Vec::new();
@@ -156,14 +155,6 @@ async fn check_nodes(
     });
 
     join_all(checks).await.into_iter().flatten().collect()
-}
-
-/// Explains why the firewall could not be read. `status` is the HTTP status, if a pacemaker refused the request.
-fn firewall_problem(status: Option<u16>, error: &CommandError) -> String {
-    if status == Some(404) {
-        return "the cluster is too old for a firewall: run `pm cluster upgrade`".to_owned();
-    }
-    error.to_string()
 }
 
 /// Interprets the lines that `trial.sh` has printed.
@@ -243,19 +234,4 @@ pub(crate) fn human(findings: &[Finding]) -> String {
         text += &format!("  {:<8}{check}\n{problems}", if problems.is_empty() { "ok" } else { "FAILED" });
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_cluster_without_the_endpoint_is_too_old_for_a_firewall() {
-        let error = CommandError::failed("read the firewall", "the disk is full");
-
-        assert!(firewall_problem(Some(404), &error).contains("too old"));
-        for status in [None, Some(403), Some(503)] {
-            assert_eq!(firewall_problem(status, &error), "could not read the firewall: the disk is full");
-        }
-    }
 }

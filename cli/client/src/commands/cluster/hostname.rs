@@ -42,7 +42,7 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
         connection.change(&network::CHANGE, (), &change, "change the management of address records").await?;
     }
 
-    // A failure is ignored: older clusters lack this view, and not every user may read it.
+    // A failure is ignored, because not every user may read this view.
     if let Ok(NetworkView { managed_name: Some(name), .. }) =
         connection.get(&network::VIEW, (), network::VIEW.action).await
     {

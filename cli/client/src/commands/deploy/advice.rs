@@ -1,7 +1,7 @@
 //! Names the remedy for the usual failures of a deployment.
 
+use common::api::ApplicationView;
 use common::api::jobs::SET_FINDINGS;
-use common::api::{ApplicationView, ProblemCode};
 use common::diagnosis::{self, Failed};
 use common::id::{ApplicationName, JobId};
 use common::plan::PlanItem;
@@ -52,11 +52,7 @@ pub(crate) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
 /// Stores findings with a job, for its page in the console.
 async fn record(connection: &Connection, job: JobId, findings: Vec<PlanItem>) {
     let stored = connection.client.change(&SET_FINDINGS, job, &findings, None).await;
-    // An older cluster cannot store findings. That needs no notice, because the findings are printed too.
-    if let Err(error) = stored.map_err(connection.failed("store the findings with the job"))
-        && error.code != ProblemCode::PathNotFound
-        && error.code != ProblemCode::ProtocolNotActive
-    {
+    if let Err(error) = stored.map_err(connection.failed("store the findings with the job")) {
         connection.inform(&format!("notice: {error}"));
     }
 }

@@ -1,7 +1,7 @@
 //! `pm deploy IMAGE`: changes the image of an application, or deploys a manifest that names nothing else.
 
+use common::api::ApplicationView;
 use common::api::definitions::{SET, SetRequest};
-use common::api::{ApplicationView, ProblemCode};
 use common::application::image::{is_reference, repository};
 use common::id::ApplicationName;
 use project::from_image;
@@ -65,13 +65,7 @@ pub(super) async fn run(reference: &str, arguments: &DeployArguments, global: &G
             return Err(CommandError::usage(&action, "`--rehearse` needs a project, and cannot replace only an image")
                 .next("name the new image in the manifest, and rehearse its directory"));
         }
-        match update(&connection, reference, arguments, before).await {
-            // An older cluster can only replace the whole manifest.
-            Err(error)
-                if (error.code == ProblemCode::PathNotFound || error.code == ProblemCode::ProtocolNotActive)
-                    && matching_type.is_none_or(|spec| !spec.interpolates) => {}
-            result => return result,
-        }
+        return update(&connection, reference, arguments, before).await;
     }
 
     let port = arguments.port.or_else(|| matching_type?.port);

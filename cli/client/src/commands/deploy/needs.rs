@@ -7,6 +7,7 @@ use std::path::Path;
 use common::api::settings::{LIST, SettingChange, SettingFilter, SettingView};
 use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
+use common::id::ServiceName;
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
@@ -88,7 +89,7 @@ fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing:
     let releases = view.versions.iter().filter(|version| Some(version.number) == release);
     for spec in releases.flat_map(|release| &release.instance_types) {
         let existing_type = ExistingType {
-            is_public: spec.is_public,
+            is_public: spec.is_public == Some(true),
             port: spec.port,
             shares_variables: spec.interpolates && !spec.has_environment,
             has_instances: spec.quantity > 0,
@@ -103,7 +104,7 @@ fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing:
         let name = &setting.name;
 
         // Until a deployment creates a service, only its variables show that it exists.
-        let service_name = setting.service_name();
+        let service_name = setting.service.as_ref().map(ServiceName::as_str);
         if let Some(service) = service_name {
             existing.databases.insert(service.to_owned());
             existing.service_variables.insert(name.to_string());

@@ -98,9 +98,7 @@ impl Package {
         check_mounted(&contents, &mounted, action)?;
         let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
 
-        // A single archive is always right, and the next request reports a cluster that does not answer.
-        let has_parts = contents.has_parts() && connection.client.supports_parts().await.unwrap_or(false);
-        let pack = if has_parts { Archives::parts } else { Archives::whole };
+        let pack = if contents.has_parts() { Archives::parts } else { Archives::whole };
 
         progress.begin_bytes("packing", contents.bytes());
         let position = progress.position();

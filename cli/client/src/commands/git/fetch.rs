@@ -35,7 +35,8 @@ const FORGE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct FetchArguments {
     /// The application.
     application: ApplicationName,
-    /// The task names a folder. Older releases refuse this flag instead of deploying the whole repository.
+    /// Has no effect.
+    // Upgrade from format 7: its pacemakers pass this flag if the task names a folder.
     #[arg(long)]
     folder: bool,
     /// Deploy this commit instead of the newest.

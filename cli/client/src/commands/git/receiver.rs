@@ -49,7 +49,8 @@ pub(crate) struct AnswerArguments {
     /// Receive the whole push in one process, as over SSH.
     #[arg(long)]
     stateful: bool,
-    /// The application has a folder. Older releases refuse this flag instead of deploying the whole repository.
+    /// Has no effect.
+    // Upgrade from format 7: its pacemakers pass this flag if the application has a folder.
     #[arg(long)]
     folder: bool,
 }
@@ -297,7 +298,7 @@ async fn current_release(application: &ApplicationName, global: &GlobalArguments
 
     let folder = match connection.client.get(&VIEW, view.id, &NoQuery {}).await {
         Ok(repository) => repository.folder,
-        // The application has no repository, or the cluster is too old for repositories.
+        // The application has no repository.
         Err(error) if error.problem().is_some_and(|problem| [404, 422].contains(&problem.status)) => {
             ProjectFolder::default()
         }

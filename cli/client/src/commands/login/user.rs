@@ -33,15 +33,9 @@ pub(super) enum LoginMethod {
 
 /// The default way to log in to this cluster.
 pub(super) async fn default_method(target: &LoginTarget<'_>, logins: &Logins) -> CommandResult<LoginMethod> {
-    let response = target.connect("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
-    let has_provider = match response {
-        Ok(provider) => provider.issuer.is_some(),
-        // Older clusters only support tokens.
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => false,
-        Err(error) => return Err(target.failed()(error)),
-    };
+    let provider = target.connect("")?.client.get(&PROVIDER, (), &NoQuery {}).await.map_err(target.failed())?;
 
-    if has_provider {
+    if provider.issuer.is_some() {
         let has_browser = crate::terminal::browser::is_available();
         return Ok(if has_browser { LoginMethod::Browser } else { LoginMethod::Device });
     }

@@ -64,7 +64,7 @@ impl LogReader {
     }
 }
 
-/// Takes the oldest line that is ready. Older nodes send no times, so their lines come first, by instance.
+/// Takes the oldest line that is ready.
 pub(super) fn take_oldest(readers: &mut [LogReader]) -> Option<(&mut LogReader, RawLine)> {
     let reader =
         readers.iter_mut().filter(|reader| !reader.ready.is_empty()).min_by_key(|reader| reader.ready[0].time)?;

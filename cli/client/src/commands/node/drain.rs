@@ -128,8 +128,7 @@ fn describe_wait(command: &RunningCommand) -> String {
     ))
 }
 
-/// Describes the move of data off the node. The data stays if no other node can take it, or if a pacemaker is too old
-/// to move it.
+/// Describes the move of data off the node. The data stays if no other node can take it.
 fn describe_data(node_view: &NodeView, data: &StoredData) -> String {
     let StoredData { workspace, application, service, .. } = data;
     let fate = if node_view.is_moving_data {

@@ -155,7 +155,7 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
             Err(error) if error.code == code::FAILED => {
                 return Err(error.next("nothing was deleted; to delete it anyway, add `--no-backup`"));
             }
-            // Any other error means that the service cannot have backups, or that the pacemakers are too old.
+            // Any other error means that the service cannot have backups.
             backup => backup.is_ok(),
         }
     } else {

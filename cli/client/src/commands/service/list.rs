@@ -56,7 +56,7 @@ pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>)
 }
 
 async fn fetch_sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
-    // The sizes are only an addition, and older pacemakers do not report them, so a failure is ignored.
+    // The sizes are only an addition, so a failure is ignored.
     let sizes = connection.client.get(&SIZES, application.id, &NoQuery {}).await.unwrap_or_default();
     sizes.into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect()
 }

@@ -185,11 +185,7 @@ async fn recover_lost(
     resume_workers(connection, application.id, arguments.queue_consent()).await?;
 
     let source = restored_data(&after);
-    let backup = match source {
-        Some(source) => source.backup,
-        // An older cluster does not report the source, and restores the last backup.
-        None => service.backups.first().map(|backup| backup.number),
-    };
+    let backup = source.and_then(|source| source.backup);
     let result =
         json!({ "backup": backup, "replaced": replaced_data_backup(&after), "at": source.map(|source| source.at) });
     connection.print(&result, |_| describe_restore(application, &after))

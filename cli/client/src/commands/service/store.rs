@@ -70,7 +70,6 @@ pub(crate) async fn choose(
 /// Asks where backups are kept.
 pub(crate) async fn show(connection: &Connection) -> CommandResult<StoreOutput> {
     let view = connection.get(&BUCKET, (), "show where backups are kept").await?;
-    // Pacemakers of an older release do not list unknown backups.
     let response = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
     let UnknownBackups { unknown, failures } = connection.optional(response, UNKNOWN.action).unwrap_or_default();
 

@@ -157,13 +157,7 @@ async fn import_staged(
 
     let key = idempotency_key()?;
     let names = (application, service.clone());
-    let started = match client.change(&imports::BEGIN, names, &(), Some(&key)).await {
-        // Pacemakers of an older release only support the client's import into the live database.
-        Err(error) if [Some(400), Some(404)].contains(&error.status()) => {
-            return run_client(connection, target, ClientTask::Import).await;
-        }
-        started => started.map_err(connection.failed(&action))?,
-    };
+    let started = client.change(&imports::BEGIN, names, &(), Some(&key)).await.map_err(connection.failed(&action))?;
 
     let options = ["--database", &started.database];
     let loaded = run_client_with(connection, target, ClientTask::Import, &options).await;
@@ -172,7 +166,7 @@ async fn import_staged(
 
     if let Err(error) = loaded {
         // If this fails as well, an import or a restore deletes the new database after ten days.
-        client.change(&imports::ABANDON, import, &(), Some(&key)).await.unwrap_or_default();
+        client.change(&imports::ABANDON, import, &(), Some(&key)).await.ok();
         return Err(error);
     }
 

@@ -98,7 +98,7 @@ impl Translation<'_> {
     }
 
     /// The words of a command that is written as one text. Compose fills in the text first, so the value of a reference
-    /// outside of quotation marks is split too. An older cluster cannot do that, so such a value is filled in here.
+    /// outside of quotation marks is split too. Without a cluster to do that, such a value is filled in here.
     fn split(&self, template: &str, cause: &str, draft: &mut Draft) -> Result<Vec<String>, DetectionError> {
         // Without any words, the image's own command runs.
         let filled = self.scope.fill(template);

@@ -37,7 +37,7 @@ pub(super) struct Mounts {
 }
 
 impl Mounts {
-    /// Adds the parameters of an image. Older clusters know no read-only mounts.
+    /// Adds the parameters of an image. Types that share their variables get no read-only mounts.
     pub(super) fn add_to(self, keys: &mut Keys, has_read_only: bool) {
         let volumes = self.volumes.into_iter().map(|(path, name)| match name {
             Some(name) => format!("{name}:{path}"),

@@ -87,17 +87,14 @@ impl Translation<'_> {
             // The first translation had no `--public`, so the file must still offer the service as a site.
             let is_offered =
                 self.running().count() == 1 || self.is_proxied(service) || self.publishes_http_port(service, |_| true);
-            let is_public = running.is_public.unwrap_or_else(|| {
-                self.publishes_http_port(service, |port| !port.is_local) || self.is_proxied(service)
-            });
             let port = running.port.filter(|port| {
                 ports.is_empty() || ports.contains(port) || !self.publishes_http_port(service, |_| true)
             });
-            (is_public && (is_offered || !self.shares_variables)).then(|| site(service, port))
+            (running.is_public && (is_offered || !self.shares_variables)).then(|| site(service, port))
         });
 
         let sites: Vec<Site> = sites.collect();
-        let has_site = types.values().any(|running| running.is_public != Some(false));
+        let has_site = types.values().any(|running| running.is_public);
         let is_private_application = !types.is_empty() && !has_site;
         (!sites.is_empty() || is_private_application).then_some(sites)
     }

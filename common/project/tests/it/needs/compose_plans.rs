@@ -65,7 +65,7 @@ fn profiles_turn_workers_on_and_leave_databases_off() {
 #[test]
 fn setting_chooses_the_profiles_and_running_services_stay() {
     let variables = [("COMPOSE_PROFILES".to_owned(), "worker".to_owned())].into();
-    let types = [("worker".to_owned(), ExistingType::default())].into();
+    let types = [("worker".to_owned(), ExistingType { is_public: true, ..ExistingType::default() })].into();
 
     check(&[PROFILES], &new(), &["name: web", "!name: worker"]);
     check(&[PROFILES], &ExistingApplication { variables, ..new() }, &["name: web", "name: worker"]);

@@ -401,8 +401,7 @@ fn queue_whose_settings_are_not_read_gets_a_worker_without_instances() {
 fn worker_that_a_user_has_scaled_gets_no_advice_to_scale_it() {
     let procfile = "web: python app.py\nmail: python mail.py\nreports: python reports.py\n";
     let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("Procfile", procfile)];
-    let worker =
-        |has_instances| ExistingType { is_public: Some(false), port: None, shares_variables: false, has_instances };
+    let worker = |has_instances| ExistingType { is_public: false, port: None, shares_variables: false, has_instances };
     let types = [("mail".to_owned(), worker(true)), ("reports".to_owned(), worker(false))];
     let existing = ExistingApplication { types: types.into(), ..ExistingApplication::default() };
     let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };

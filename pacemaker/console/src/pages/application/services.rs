@@ -224,7 +224,7 @@ fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&st
 
 /// The row with the variable in which programs find a service, and its value.
 fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
-    let service_settings = settings.iter().filter(|setting| setting.service_name() == Some(service.name.as_str()));
+    let service_settings = settings.iter().filter(|setting| setting.service.as_ref() == Some(&service.name));
     html! {
         @if let Some(setting) = service_settings.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
             dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }

@@ -73,12 +73,7 @@ pub(super) async fn prepare(connection: &Connection, arguments: &BackupArguments
 
 /// Describes the data that is left out if a service has no newer copy than `before`.
 fn describe_omission(name: &str, service: &ServiceView, before: Option<&ServiceView>) -> Option<String> {
-    // Clusters of protocol version 3 do not list copies.
-    let newest_copy_at = |view: &ServiceView| {
-        view.sources()
-            .find_map(|copy| copy.at)
-            .or_else(|| view.backups.iter().find(|backup| backup.expires.is_none()).map(|backup| backup.at))
-    };
+    let newest_copy_at = |view: &ServiceView| view.sources().find_map(|copy| copy.at);
 
     match newest_copy_at(service) {
         None => Some(format!("all data of {name}")),
