@@ -4,7 +4,7 @@ use common::api::{CronRunState, CronRunView};
 use common::time::Timestamp;
 
 use crate::crons::leaders::assert_every_slot_has_one_record;
-use crate::crons::{NEVER, World, key, node};
+use crate::crons::{NEVER, World, ended, key, node};
 use crate::harness::{Pacemaker, config, eventually};
 
 /// Long enough that at least one slot becomes too old to be fired late.
@@ -148,9 +148,9 @@ async fn new_slots_go_to_the_new_release_while_old_requests_finish() {
     eventually("the new version is called", async || (!world.receiver.calls_of("/ok").is_empty()).then_some(())).await;
     assert_eq!(world.receiver.dropped(), 0);
     world.receiver.open_gate(true);
-    let ended = crate::crons::ended(&world.client, old.id).await;
+    let finished = ended(&world.client, old.id).await;
 
-    assert_eq!(ended.state, CronRunState::Succeeded, "{ended:?}");
+    assert_eq!(finished.state, CronRunState::Succeeded, "{finished:?}");
     assert_eq!(world.receiver.calls_of("/gate").len(), 1);
 }
 
@@ -172,4 +172,18 @@ async fn pacemaker_that_stops_records_the_requests_that_it_drops() {
     let run = pacemaker.administrator().cron_run(run.id).await.unwrap();
     assert_eq!(run.state, CronRunState::Lost, "{run:?}");
     assert!(run.outcome.contains("stopped"), "{run:?}");
+}
+
+#[tokio::test]
+async fn command_fails_with_the_name_of_its_only_node_if_that_is_silent() {
+    let crons = format!("{{runspec: \"{NEVER}\", command: clean, name: cron, timeout: 20s}}");
+    let world = World::with(1, &crons).await;
+    let World { client, application, _node: heart, .. } = world;
+    drop(heart);
+
+    let started = client.start_cron_run(application, "cron", &key()).await.unwrap();
+    let run = ended(&client, started.id).await;
+
+    assert_eq!(run.state, CronRunState::Failed, "{run:?}");
+    assert!(run.outcome.contains("(testing) does not answer"), "{run:?}");
 }
