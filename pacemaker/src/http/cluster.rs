@@ -8,9 +8,9 @@ use common::api::cluster::{
     FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
 };
 use common::api::outdated::OutdatedKind;
-use common::api::{ClusterStatus, ClusterView, PROTOCOL_HEADER};
+use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::Feature;
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::lookups::missing_software::{advice_on_software, problems_of_software};
@@ -39,6 +39,7 @@ use pacemaker_views::routes::proxies::advice_on_proxies;
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::protocol::is_from_older_pm;
 use crate::http::{Api, peer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -127,9 +128,7 @@ async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
 
         status.outdated = outdated::outdated(state, &reports, api.replica.now());
         // Upgrade from format 7: its `pm` cannot read a status with this kind.
-        if let Some(header) = call.headers.get(PROTOCOL_HEADER)
-            && !ProtocolVersion::from_header(header.to_str().ok()).supports(Feature::ServerRestarts)
-        {
+        if is_from_older_pm(&call.headers, Feature::ServerRestarts) {
             status.outdated.retain(|row| row.kind != OutdatedKind::Supervisor);
         }
         status.advice = advice_on_software(state);

@@ -3,7 +3,7 @@
 use common::api::{PROTOCOL_HEADER, ProblemCode, nodes, routes};
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use http::HeaderMap;
 use pacemaker_core::node_reports::NodeReports;
 
@@ -19,6 +19,11 @@ const ROUTES_OF_AGENTS: [&str; 4] =
 fn named_protocol(request: &HeaderMap) -> Option<ProtocolVersion> {
     let header = request.get(PROTOCOL_HEADER)?;
     Some(ProtocolVersion::from_header(header.to_str().ok()))
+}
+
+/// True for a request from a `pm` that lacks a feature. Scripts name no protocol version.
+pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
+    named_protocol(request).is_some_and(|protocol| !protocol.supports(feature))
 }
 
 /// Refuses a node or a `pm` from before the previous release.

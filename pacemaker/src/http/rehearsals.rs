@@ -10,10 +10,10 @@ use pacemaker_core::command::{Command, Rehearse};
 use pacemaker_views::rehearsals;
 
 use crate::http::Api;
-use crate::http::compatibility::is_from_older_pm;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::ApiResult;
+use crate::http::protocol::is_from_older_pm;
 use crate::http::values::rehearsal_order;
 
 pub(crate) fn endpoints() -> Vec<Route> {
