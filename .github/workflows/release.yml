@@ -34,8 +34,8 @@ jobs:
       - run: cargo build --locked --profile dist -p paasmaker --target aarch64-apple-darwin --target x86_64-apple-darwin
       - run: |
           mkdir downloads
-          cp target/aarch64-apple-darwin/dist/pm downloads/pm-macos-arm64
-          cp target/x86_64-apple-darwin/dist/pm downloads/pm-macos-x86_64
+          scripts/split-symbols target/aarch64-apple-darwin/dist/pm downloads/pm-macos-arm64
+          scripts/split-symbols target/x86_64-apple-darwin/dist/pm downloads/pm-macos-x86_64
           downloads/pm-macos-arm64 validate manifests/hello
       - uses: actions/upload-artifact@v4
         with:

@@ -115,6 +115,32 @@ fn package_builds_are_reproducible() -> Result<()> {
 }
 
 #[test]
+fn backtrace_of_a_stripped_program_has_names_next_to_its_own_symbols_only() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let path = |name: &str| directory.path().join(name);
+    let release = |function: &str| {
+        fs::write(path("main.rs"), format!("fn {function}() {{ panic!() }} fn main() {{ {function}() }}"))?;
+        output_of(Command::new("rustc").arg("-Cstrip=debuginfo").arg(path("main.rs")).arg("-o").arg(path("built")))?;
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/split-symbols");
+        output_of(Command::new(script).args([path("built"), path("pm-linux-any")]))
+    };
+    let backtrace = |program: &str| -> Result<String> {
+        Ok(String::from_utf8(Command::new(path(program)).env("RUST_BACKTRACE", "1").output()?.stderr)?)
+    };
+
+    release("first_function")?;
+    fs::rename(path("pm-linux-any"), path("pm"))?;
+    let with_symbols = backtrace("pm")?;
+    release("second_function")?;
+    let with_other_symbols = backtrace("pm")?;
+
+    assert!(with_symbols.contains("main::first_function"), "{with_symbols}");
+    assert!(!with_other_symbols.contains("_function"), "{with_other_symbols}");
+    assert!(with_other_symbols.contains("main.rs:1"), "{with_other_symbols}");
+    Ok(())
+}
+
+#[test]
 fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let downloads = directory.path().join("downloads");

@@ -4,7 +4,7 @@
 # options that its manuals do not list. The compilers only write small scripts.
 . "${BASH_SOURCE%/*}/../checks.sh"
 repository=$1
-mkdir -p tools home/.cache/paasmaker/zig/bin
+mkdir -p tools rust/bin home/.cache/paasmaker/zig/bin
 
 # `tool NAME SCRIPT`
 tool() { printf '#!/bin/sh\nset -eu\n%s\n' "$2" >"tools/$1" && chmod +x "tools/$1"; }
@@ -17,13 +17,18 @@ limited() {
     exec '"$(command -v "$1")"' "$@"'
 }
 
-for name in bash sh cat dirname id; do ln -s "$(command -v $name)" tools; done
-for options in chmod:R cp:fpR cut:df grep:aoE install:m mkdir:p mktemp:d mv:f rm:fr sed:enE sort:nu tail:n; do
+for name in bash sh cat cksum dirname id; do ln -s "$(command -v $name)" tools; done
+for options in chmod:R cp:fpR cut:df grep:aoqE install:m mkdir:p mktemp:d mv:f rm:fr sed:enE sort:nu tail:n; do
     limited "${options%:*}" "${options#*:}"
 done
 tool shasum 'shift 2; exec '"$(command -v sha256sum)"' "$@"'
 tool uname 'case $1 in -s) echo Darwin ;; -m) echo arm64 ;; esac'
-tool rustc 'echo /missing'
+tool rustc 'echo "$HOME/../rust/lib"'
+# It writes its input to its output, and adds the name of a table of symbols if it is asked for those.
+tool objcopy 'for word in "$@"; do input=${output:-} output=$word; done
+    cat "$input" >"$output"
+    [ "$1" != --only-keep-debug ] || echo .symtab >>"$output"'
+mv tools/objcopy rust/bin/rust-objcopy
 tool rustup 'echo "$@" >>"$HOME/rustup.log"'
 ln -s /bin/true home/.cache/paasmaker/zig/bin/pip
 # A program for Linux cannot run on a Mac.
@@ -43,14 +48,18 @@ on_mac() {
 release=$repository/scripts/release
 
 # Newer Bashes accept their own syntax even with BASH_COMPAT.
-fails grep -nE 'mapfile|readarray|coproc|(declare|local) -[Agnlu]|\$\{\w+(,|\^|@)|&>>|\|&|;;?&|\[\[ -v|\[-1\]' "$release"
+fails grep -nE 'mapfile|readarray|coproc|(declare|local) -[Agnlu]|\$\{\w+(,|\^|@)|&>>|\|&|;;?&|\[\[ -v|\[-1\]' \
+    "$release" "$repository/scripts/split-symbols"
 
 on_mac "$release" 'my downloads'
-equal "$(ls 'my downloads' | LC_ALL=C sort | xargs)" 'SHA256SUMS install.sh pm-linux-x86_64 pm-macos-arm64'
+equal "$(ls 'my downloads' | LC_ALL=C sort | sed -E 's/-[0-9]+$//' | xargs)" \
+    'SHA256SUMS install.sh pm-linux-x86_64 pm-macos-arm64 symbols-linux-x86_64 symbols-macos-arm64'
+equal "$(grep -c symbols- 'my downloads/SHA256SUMS')" 2
 
 on_mac sh 'my downloads/install.sh' | has 'Installed pm for macOS'
 cd 'my bin/pm-downloads'
 sha256sum --check --ignore-missing SHA256SUMS | has 'pm-linux-x86_64: OK'
+equal "$(ls | LC_ALL=C sort | xargs)" 'SHA256SUMS pm-linux-x86_64'
 cd ../..
 
 # `pm up` prints this command for a server with ARM.

@@ -25,7 +25,7 @@ const INSTALLED_PROGRAMS: &str = "pm-downloads";
 /// This program, even if its file is replaced in the meantime.
 const CURRENT_EXE: &str = "/proc/self/exe";
 const CHECKSUMS_FILE: &str = "SHA256SUMS";
-/// The largest download, which is kept in memory: eight times the size of a released program.
+/// The largest download, which is kept in memory: ten times the size of a released program.
 const DOWNLOAD_MAX_BYTES: usize = 1 << 30;
 /// The longest download: enough for a line with half a megabit per second.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
