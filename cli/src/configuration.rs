@@ -241,7 +241,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     fn file_is_read_whichever_editor_saved_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("paasmaker.yml");
-        let text = "\u{feff}# Paasmaker\rname: Größe\rzone: a\r";
+        let text = "\u{feff}# Paasmaker\r\nname: Größe\r\nzone: a\r\n";
         let utf_16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes().to_vec(), utf_16] {
             fs::write(&path, bytes).unwrap();

@@ -169,15 +169,12 @@ pub fn parse_with(text: &str, overrides: &overrides::Overrides) -> Result<Checke
 
 /// True if the file declares itself a manifest, even if it has faults.
 pub fn is_manifest(bytes: &[u8]) -> bool {
-    const KEY: &[u8] = b"manifest";
+    let text = crate::text::decode_lossy(bytes);
     // Most files are not manifests, and need not be parsed.
-    let is_utf_16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    if !is_utf_16 && !bytes.windows(KEY.len()).any(|word| word == KEY) {
+    if !text.contains("manifest") {
         return false;
     }
 
-    // Bytes that are not text become an empty document, which is not a manifest.
-    let text = crate::text::decode(bytes).unwrap_or_default();
     yaml::build(&text, &mut Faults::default()).is_some_and(|root| {
         let header = root.get("manifest");
         header.is_some_and(|header| header.entry("format").is_some()) && root.entry("instances").is_some()

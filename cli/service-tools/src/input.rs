@@ -84,6 +84,12 @@ fn other_format(head: &[u8], protocol: &str) -> Option<String> {
         return Some((*description).to_owned());
     }
 
+    // MySQL would take the whole file for a comment, and import nothing.
+    let first_line = text.lines().next().unwrap_or_default();
+    if first_line.starts_with(['-', '#']) && first_line.trim_end().contains('\r') {
+        return Some("text whose lines end with `\\r`: save it with `\\n`".to_owned());
+    }
+
     let has_line = |prefix: &str| text.lines().take(DUMP_LINES).any(|line| line.starts_with(prefix));
     match DUMP_HEADERS.iter().find(|(prefix, _)| has_line(prefix)) {
         Some((_, "mysql")) if protocol == "pgsql" => {
@@ -147,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn dumps_with_other_encodings_and_line_endings_are_read() {
+    fn dumps_with_a_byte_order_mark_or_windows_line_endings_are_read() {
         // The text is longer than what is decoded at once, with a surrogate pair across the border.
         let dump = format!("-- Müller\nINSERT INTO a VALUES ('{}');\n", "🙂x".repeat(30_000));
         let with_bom = format!("\u{feff}{dump}");
@@ -159,8 +165,6 @@ mod tests {
             packed.finish().unwrap(),
             utf_16(&with_bom, u16::to_le_bytes),
             utf_16(&with_bom, u16::to_be_bytes),
-            utf_16(&dump, u16::to_le_bytes),
-            dump.replace('\n', "\r").into_bytes(),
         ];
 
         for (number, file) in files.iter().enumerate() {
@@ -172,11 +176,29 @@ mod tests {
     }
 
     #[test]
-    fn text_garbled_by_powershell_is_not_imported() {
-        let file = |text: &str| read(&utf_16(text, u16::to_le_bytes), "pgsql");
-        assert!(file("SELECT 'M├╝ller';").unwrap_err().contains("PowerShell"));
-        assert!(file("SELECT 'stra├ƒe';").unwrap_err().contains("PowerShell"));
-        assert!(file("SELECT '├── src ├ a';").is_ok());
+    fn malformed_utf_16_is_refused_with_its_line() {
+        let start = utf_16(&format!("\u{feff}{}SELECT '", "SELECT 1;\n".repeat(5_000)), u16::to_le_bytes);
+
+        for end in [&b"\0\xd8'\0"[..], b"'"] {
+            let reason = read(&[&start, end].concat(), "pgsql").unwrap_err();
+
+            assert!(reason.contains("line 5001 is not valid UTF-16"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn bytes_of_other_dumps_are_passed_on_unchanged() {
+        let dump = b"SET NAMES latin1;\nINSERT INTO a VALUES ('M\xfcller', _binary '\xff\xfe\r');\n";
+
+        for mark in [&b""[..], b"\xef\xbb\xbf"] {
+            let Ok(DumpFile::Sql(mut sql)) = open(Cursor::new([mark, dump].concat()), "mysql") else {
+                panic!("the dump is not taken for SQL");
+            };
+            let mut bytes = Vec::new();
+            sql.read_to_end(&mut bytes).unwrap();
+
+            assert_eq!(bytes, dump);
+        }
     }
 
     #[test]
@@ -185,6 +207,7 @@ mod tests {
         assert_eq!(reason(b"\xfd7zXZ\0\0"), "this file is compressed with xz: unpack it first");
         assert_eq!(reason(b"PK\x03\x04.."), "this file is compressed with zip: unpack it first");
         assert!(reason(b"SQLite format 3\0").contains("SQLite"));
+        assert!(reason(b"-- A dump\rSELECT 1;\r").contains("lines end with"));
         assert!(reason(b"REDIS0011").contains("Redis"));
         assert!(reason(b"\n<!DOCTYPE html><html>").contains("HTML"));
         assert!(reason(b"id;name\n1;a\n").contains("CSV"));

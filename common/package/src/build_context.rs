@@ -26,7 +26,7 @@ impl BuildContext {
         // The ignore file is optional. If it exists and cannot be read, packing it fails, and names it.
         let bytes = fs::read(source.join(&ignore_file)).unwrap_or_default();
         // Docker accepts any bytes, so a comment in another encoding must not cancel the patterns.
-        let text = String::from_utf8_lossy(&bytes);
+        let text = common::text::decode_lossy(&bytes);
 
         let mut context = Self {
             source: source.canonicalize().unwrap_or_else(|_| source.to_owned()),
@@ -114,7 +114,7 @@ fn rules(directory: &Path, patterns: &str) -> Rules {
 /// Translates a `.dockerignore`, whose patterns start at the top, and whose exceptions reach into excluded directories.
 fn to_gitignore(dockerignore: &str) -> String {
     let mut lines = Vec::new();
-    for line in dockerignore.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in dockerignore.lines().map(str::trim) {
         let (sign, pattern) = line.split_at(usize::from(line.starts_with('!')));
         let pattern = clean(pattern.trim());
         let mut paths = pattern.ancestors().filter(|path| path.parent().is_some());

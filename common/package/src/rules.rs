@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use common::text::decode_lossy;
 use ignore::Match;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
@@ -45,7 +46,7 @@ impl Rules {
     pub(super) fn add(&mut self, directory: &Path, content: &[u8]) -> Result<(), Fault> {
         let mut builder = GitignoreBuilder::new("");
         let mut first_fault = None;
-        for (index, line) in text(content).lines().enumerate() {
+        for (index, line) in decode_lossy(content).lines().enumerate() {
             let reason = if line.contains(char::REPLACEMENT_CHARACTER) {
                 "is not UTF-8 text"
             } else if builder.add_line(None, &escape_braces(line)).is_err() {
@@ -89,24 +90,6 @@ impl Rules {
             }
         }
         Verdict::NoMatch
-    }
-}
-
-/// Decodes a file as editors save it, with replacement characters for what is not text.
-fn text(content: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, _) = bytes.as_chunks::<2>();
-        char::decode_utf16(pairs.iter().copied().map(unit))
-            .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
-            .collect()
-    };
-
-    match content {
-        // PowerShell's `>` writes UTF-16.
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8_lossy(rest).into_owned(),
-        _ => String::from_utf8_lossy(content).into_owned(),
     }
 }
 

@@ -206,7 +206,7 @@ impl DetectedProject {
 /// The project's files do not say how to run it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct DetectionError(String);
+pub struct DetectionError(pub String);
 
 /// The directories near the top that look like applications.
 fn application_directories<'a>(source: &Source<'a>) -> BTreeSet<&'a str> {

@@ -276,7 +276,7 @@ pub(super) fn read_text(file: File) -> io::Result<String> {
     if bytes.len() as u64 > TEXT_MAX_BYTES {
         return Err(io::Error::other("it is larger than 1 MB"));
     }
-    Ok(common::text::decode(&bytes).unwrap_or_else(|unread| unread.readable))
+    Ok(common::text::decode_lossy(&bytes).into_owned())
 }
 
 fn hash(hasher: &mut Hasher, file: &File) -> io::Result<()> {

@@ -46,12 +46,10 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
         return Err("this is a private key: add the public one, whose file ends with `.pub`".to_owned());
     }
 
-    let lines: Vec<&str> = text
-        .trim_start_matches('\u{feff}')
-        .split(['\r', '\n'])
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect();
+    // A key that was pasted from a file may begin with a byte order mark.
+    let text = common::text::decode_lossy(text.as_bytes());
+    let lines: Vec<&str> =
+        text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let EncodedKey { base64, comment } = match lines[..] {
         [first, ref rest @ .., _] if first.starts_with("---- BEGIN") => from_rfc_4716(rest),
         [line] => {

@@ -34,8 +34,7 @@ fn credentials(visitor: &Visitor) -> Option<String> {
     }
 
     let bytes = STANDARD.decode(encoded.trim()).ok()?;
-    // Python's `requests` sends Latin-1.
-    Some(String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()))
+    String::from_utf8(bytes).ok()
 }
 
 /// The user whose password the visitor has sent.

@@ -17,7 +17,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::system::now;
 use crate::terminal::output::{in_future, table, until};
-use crate::terminal::text_file::read;
+use crate::terminal::text_file::read_pem;
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -87,9 +87,9 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResu
         CertVerb::Authority(arguments) => set_authority(connection, arguments).await,
         CertVerb::Dns(arguments) => dns::run(connection, arguments).await,
         CertVerb::Add { chain, key } => {
-            let text = read(chain)?;
+            let text = read_pem(chain)?;
             let certificate = NewCertificate {
-                key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read)?),
+                key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read_pem)?),
                 chain: text,
             };
             let action = format!("use the certificate in {}", chain.display());
@@ -135,7 +135,7 @@ async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) 
         Ok(NewAuthority::Acme {
             directory: directory.to_owned(),
             email: arguments.email.clone(),
-            roots: arguments.roots.as_deref().map(read).transpose()?,
+            roots: arguments.roots.as_deref().map(read_pem).transpose()?,
             port: arguments.port,
             customer: arguments.key_id.as_ref().map(account).transpose()?,
         })

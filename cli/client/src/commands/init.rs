@@ -190,7 +190,7 @@ fn write_pmignore(directory: &Path, manifest: &str) -> io::Result<bool> {
 
     let mut text = fs::read(gitignore)?;
     // Lines cannot be added to a file in UTF-16.
-    if !text.contains(&0) {
+    if !common::text::is_utf_16(&text) {
         text.extend(exceptions(directory, manifest).bytes());
     }
     fs::write(pmignore, text)?;

@@ -22,7 +22,7 @@ pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildC
         return None;
     };
     let bytes = fs::read(source.join(file)).ok()?;
-    let patterns = copied_patterns(&String::from_utf8_lossy(&bytes), arguments);
+    let patterns = copied_patterns(&common::text::decode_lossy(&bytes), arguments);
     Some(BuildContext::read(source, context, file, &patterns))
 }
 

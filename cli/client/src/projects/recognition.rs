@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
+use common::secret::Secret;
 use project::{
     Approach, ComposeOptions, ComposeSettings, DetectedProject, DetectionError, ExistingApplication, Source, Toolchains,
 };
@@ -73,7 +74,7 @@ pub(crate) fn recognise(
 ) -> Result<DetectedProject, DetectionError> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let paths = list(directory);
-    let unreadable = RefCell::new(BTreeSet::new());
+    let undecodable = RefCell::new(BTreeMap::new());
 
     // A compose file can name any path, but a session may read only what its user sent.
     let locate = |path: &str| {
@@ -88,10 +89,9 @@ pub(crate) fn recognise(
             Ok(text) => Some(text),
             // A command can start a compiled program, which must not be saved as UTF-8.
             Err(fault) if bytes.starts_with(ELF_MAGIC) => Some(fault.readable),
-            // The readable part may be enough, which the user can judge.
+            // Most files are only searched, so the readable part is usually enough.
             Err(fault) => {
-                let notice = format!("{path}:{}: {}", fault.line, fault.message);
-                unreadable.borrow_mut().insert(notice);
+                undecodable.borrow_mut().insert(path.to_owned(), fault.clone());
                 Some(fault.readable)
             }
         }
@@ -124,8 +124,28 @@ pub(crate) fn recognise(
     let default_name = member.unwrap_or(&directory_name);
     let name = name.map_or(default_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
-    detected.plan.extend(unreadable.into_inner().into_iter().map(PlanItem::notice));
+    for (path, fault) in undecodable.into_inner() {
+        if let Some(line) = line_of_damaged_value(&detected, &fault.readable) {
+            return Err(DetectionError(format!("{path}:{line}: {fault}")));
+        }
+        detected.plan.push(PlanItem::notice(format!("{path}:{}: {fault}", fault.line)));
+    }
     Ok(detected)
+}
+
+/// The first line of a file with a word that could not be decoded, and that is in the manifest or in a setting.
+fn line_of_damaged_value(detected: &DetectedProject, text: &str) -> Option<usize> {
+    let manifest = detected.manifest.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let settings = detected.settings.values.values().map(Secret::reveal);
+    let used_words: BTreeSet<&str> = manifest.chain(settings).flat_map(damaged_words).collect();
+
+    let index = text.lines().position(|line| damaged_words(line).any(|word| used_words.contains(word)))?;
+    Some(index + 1)
+}
+
+fn damaged_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|character: char| character.is_ascii() && !character.is_ascii_alphanumeric())
+        .filter(|word| word.contains(char::REPLACEMENT_CHARACTER))
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {

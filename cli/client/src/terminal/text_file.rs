@@ -10,21 +10,27 @@ use crate::error::{CommandError, CommandResult, code};
 /// More than a bundle of all public root certificates.
 const MAX_BYTES: u64 = 1024 * 1024;
 
-/// The text of a file, or of standard input for `-`, in any encoding that editors save.
+/// The text of a file, or of standard input for `-`.
 pub(crate) fn read(path: &Path) -> CommandResult<String> {
-    let bytes = read_bytes(path)?;
-    // Only comments can be in a legacy encoding: keys and certificates are ASCII.
-    Ok(common::text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+    common::text::decode(&read_bytes(path)?).map_err(|error| refuse(path, format!("line {}: {error}", error.line)))
 }
 
-/// Like [`read`], but for a page that people will read, where a legacy encoding is an error.
+/// Like [`read`], but refuses an empty file.
 pub(crate) fn read_page(path: &Path) -> CommandResult<String> {
-    let refuse = |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
-    match common::text::decode(&read_bytes(path)?) {
-        Ok(text) if text.trim().is_empty() => Err(refuse("it is empty".to_owned())),
-        Ok(text) => Ok(text),
-        Err(error) => Err(refuse(format!("line {}: {error}", error.line))),
+    let text = read(path)?;
+    if text.trim().is_empty() {
+        return Err(refuse(path, "it is empty".to_owned()));
     }
+    Ok(text)
+}
+
+/// Like [`read`], but for certificates and their keys. These are ASCII, and the comments around them are ignored.
+pub(crate) fn read_pem(path: &Path) -> CommandResult<String> {
+    Ok(common::text::decode_lossy(&read_bytes(path)?).into_owned())
+}
+
+fn refuse(path: &Path, reason: String) -> CommandError {
+    CommandError::new(code::FILE, format!("read {}", path.display()), reason)
 }
 
 fn read_bytes(path: &Path) -> CommandResult<Vec<u8>> {

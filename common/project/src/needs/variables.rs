@@ -127,7 +127,7 @@ pub(super) struct FileVariable {
 /// The variables in a file. Examples have lines that are not valid, which are skipped.
 pub(super) fn read_file(source: &Source<'_>, file: &str) -> Vec<FileVariable> {
     let text = source.text(file).unwrap_or_default();
-    let lines = (1_u32..).zip(text.split_terminator(if text.contains('\n') { '\n' } else { '\r' }));
+    let lines = (1_u32..).zip(text.lines());
     lines
         .filter_map(|(number, line)| {
             let (name, value) = (source.parse_variables)(line).ok()?.pop_first()?;

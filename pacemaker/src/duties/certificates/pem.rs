@@ -97,7 +97,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<ParsedCertificate, PemError
 
 /// Removes what editors insert at the beginning of a file or a line.
 fn normalize(text: &str) -> String {
-    text.trim_start_matches('\u{feff}').lines().map(str::trim).flat_map(|line| [line, "\n"]).collect()
+    common::text::decode_lossy(text.as_bytes()).lines().map(str::trim).flat_map(|line| [line, "\n"]).collect()
 }
 
 fn read_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {

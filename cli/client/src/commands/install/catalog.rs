@@ -149,8 +149,7 @@ fn is_recipe(path: &Path) -> io::Result<bool> {
     }
 
     let bytes = fs::read(path)?;
-    let text = common::text::decode(&bytes).unwrap_or_else(|fault| fault.readable);
-    Ok(text.split(['\n', '\r']).any(|line| line.starts_with("recipe:")))
+    Ok(common::text::decode_lossy(&bytes).lines().any(|line| line.starts_with("recipe:")))
 }
 
 #[cfg(test)]

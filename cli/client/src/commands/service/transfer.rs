@@ -15,7 +15,7 @@ use common::api::imports;
 use common::api::services::{EXPORT, IMPORT};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, database, exported_data};
-use common::text::decode;
+use common::text::decode_lossy;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
@@ -191,8 +191,8 @@ fn peek_input() -> Vec<u8> {
 /// True for dumps that create their tables. A dump that only adds rows needs the live tables.
 fn is_dump(head: &[u8]) -> bool {
     // The last character may be cut off, but the rest is still readable.
-    let text = decode(head).unwrap_or_else(|fault| fault.readable);
-    let text = text.trim_start_matches('\u{feff}').trim_start();
+    let text = decode_lossy(head);
+    let text = text.trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
     let has_header = DUMP_FIRST_LINES.iter().any(|prefix| text.starts_with(prefix));
     let has_new_database = text.to_ascii_uppercase().lines().any(|line| {

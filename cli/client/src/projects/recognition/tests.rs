@@ -156,3 +156,18 @@ fn compiled_program_gets_no_advice_about_its_encoding() {
     assert!(mentions_encoding(b"#!/bin/sh\necho caf\xe9\n"));
     assert!(!mentions_encoding(b"\x7fELF\x02\x01\x01\0\xe9"));
 }
+
+#[test]
+fn value_that_cannot_be_decoded_is_refused_with_its_line_but_a_comment_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let recognise_with = |procfile: &[u8]| {
+        fs::write(directory.path().join("Procfile"), procfile).unwrap();
+        recognise(directory.path(), None, RecognitionOptions::new(project::Approach::Best))
+    };
+
+    let comment = recognise_with(b"# B\xfcro\nweb: ./server\n");
+    let value = recognise_with(b"# B\xfcro\nweb: ./server --title=Gr\xfc\xdfe\n");
+
+    assert!(comment.is_ok());
+    assert!(value.unwrap_err().to_string().starts_with("Procfile:2: this line has a character that cannot be decoded"));
+}
