@@ -65,9 +65,6 @@ pub const ALL: &[Software] = &[
         part("node", "nodejs", "nodejs"),
         part("npm", "npm", "npm"),
     ] },
-    Software { names: &["buildah"], runtime: None, parts: &[
-        part("buildah", "buildah crun", "buildah"),
-    ] },
     Software { names: &["php"], runtime: Some(runtime::PHP), parts: &[
         part(
             "/usr/sbin/php-fpm*",
@@ -109,6 +106,10 @@ impl Software {
     /// # Errors
     /// Lists the known names.
     pub fn find(name: &str) -> Result<&'static Self, String> {
+        if name.eq_ignore_ascii_case("buildah") {
+            return Err("buildah is not used as a builder: leave it out, because nodes fetch BuildKit".to_owned());
+        }
+
         let has_name = |software: &Self| software.names.iter().any(|spelling| spelling.eq_ignore_ascii_case(name));
         ALL.iter().find(|software| has_name(software)).ok_or_else(|| {
             let names: Vec<&str> = ALL.iter().map(Self::name).collect();
@@ -125,7 +126,7 @@ impl Software {
 
     /// True if the node has detected the software, or if a node's description cannot show whether it has.
     pub fn is_ready_on(&self, node: &NodeDescription) -> bool {
-        if [Capability::Network, Capability::Dockerfiles].map(Capability::version).contains(&self.name()) {
+        if self.name() == Capability::Network.version() {
             return node.runtimes.values().flatten().any(|version| version == self.name());
         }
         self.runtime.is_none() || self.is_offered_by(node)
@@ -157,5 +158,10 @@ mod tests {
         let servers: Vec<&str> = crate::manifest::service::servers().map(|server| server.runtime).collect();
         assert_eq!(add_command(&servers).unwrap(), "`pm runtime add postgres mariadb redis`");
         assert_eq!(Software::find("MySQL").unwrap().name(), "mariadb");
+    }
+
+    #[test]
+    fn buildah_is_refused_with_the_step_to_take() {
+        assert!(Software::find("buildah").unwrap_err().contains("leave it out"));
     }
 }

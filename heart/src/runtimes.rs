@@ -35,6 +35,7 @@ use common::toolchain::tools::NODE_HEADERS;
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{BUILDER_VERSION_FILE, Directories};
 use crate::sandbox::COMMANDS;
 
 pub use installed::search_again;
@@ -309,7 +310,7 @@ pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
 }
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
-pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
+pub fn offered(settings: &SandboxSettings, heart_directory: &Path) -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
         let installed = installed::versions(runtime.name());
         let mut versions = match runtime.versions() {
@@ -321,7 +322,7 @@ pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> 
         }
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
-            let capabilities = crate::packages::image::capabilities(settings);
+            let capabilities = crate::packages::image::capabilities(settings, heart_directory);
             versions.extend(capabilities.map(|capability| capability.version().to_owned()));
             versions.extend(toolchain_capabilities(settings).map(str::to_owned));
         }
@@ -330,6 +331,11 @@ pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> 
         (name, versions)
     });
     offered.filter(|(_, versions)| !versions.is_empty()).collect()
+}
+
+/// True if the heart with this data directory has a copy of BuildKit, which may come from another node.
+pub fn has_builder(heart_directory: &Path) -> bool {
+    Directories::new(heart_directory.to_owned()).builder().join(BUILDER_VERSION_FILE).exists()
 }
 
 /// The architecture of the toolchains that this node can mount, and whether it fetches them.
@@ -391,7 +397,7 @@ mod tests {
             language: Some((language, installed)),
             fetched: None,
         };
-        let directory = crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
+        let directory = Directories::new(prefix.path().to_owned()).sandbox_probe();
         let mut environment = BTreeMap::new();
 
         runtime.add_to(&mut environment, &directory, true).unwrap();

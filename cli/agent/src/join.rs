@@ -49,14 +49,14 @@ pub async fn run(
     let _port = bind(plan.listen)?;
     let mut record = directory.record()?;
 
-    let mut joined = request_join(&token, &plan.description(&record.key)).await;
+    let mut joined = request_join(&token, &plan.description(&record.key, &directory.role("heart"))).await;
     if settings.roles.is_none() {
         for roles in FEWER_ROLES {
             if !joined.as_ref().is_err_and(is_token_refused) {
                 break;
             }
             plan.roles = roles.iter().copied().collect();
-            joined = request_join(&token, &plan.description(&record.key)).await;
+            joined = request_join(&token, &plan.description(&record.key, &directory.role("heart"))).await;
         }
     }
     let (identity, answer) = joined.map_err(|error| {

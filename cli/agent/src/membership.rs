@@ -3,6 +3,7 @@
 //! Serving requests needs none of this: if no pacemaker responds, the roles keep what they have.
 
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,12 +70,16 @@ impl Membership {
     }
 
     /// Adds new programs to the description of a node with a heart.
-    pub(crate) async fn follow_programs(self, settings: heart::config::SandboxSettings) -> Result<(), Infallible> {
+    pub(crate) async fn follow_programs(
+        self,
+        settings: heart::config::SandboxSettings,
+        heart_directory: PathBuf,
+    ) -> Result<(), Infallible> {
         let mut current_runtimes = self.description.borrow().runtimes.clone();
         while let Some(new_runtimes) = self
             .shutdown
-            .run_until_cancelled(crate::programs::next_change(&current_runtimes, || {
-                heart::runtimes::offered(&settings)
+            .run_until_cancelled(crate::programs::next_change(&current_runtimes, &heart_directory, || {
+                heart::runtimes::offered(&settings, &heart_directory)
             }))
             .await
         {

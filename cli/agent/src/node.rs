@@ -220,7 +220,7 @@ impl Start<'_> {
                 id: self.identity.cluster.clone(),
                 authority: self.identity.authority.clone(),
             }),
-            description: is_founder.then(|| self.plan.description(&record.key)),
+            description: is_founder.then(|| self.plan.description(&record.key, &self.directory.role("heart"))),
             join_tokens: initial.join_tokens,
             node_key: record.key,
             data_dir: self.directory.role("pacemaker"),
@@ -253,7 +253,7 @@ impl Start<'_> {
         let membership = Membership {
             client: self.client.clone(),
             tls: self.tls.clone(),
-            description: watch::Sender::new(self.plan.description(&record.key)),
+            description: watch::Sender::new(self.plan.description(&record.key, &self.directory.role("heart"))),
             directory: Arc::clone(&self.directory),
             shutdown: self.starter.shutdown.clone(),
         };
@@ -273,7 +273,9 @@ impl Start<'_> {
         if self.plan.roles.contains(&Role::Heart) {
             roles.watch(
                 "search for programs",
-                host::spawn(membership.clone().follow_programs(self.plan.sandboxes.clone())),
+                host::spawn(
+                    membership.clone().follow_programs(self.plan.sandboxes.clone(), self.directory.role("heart")),
+                ),
             );
         }
         roles.watch("list of pacemakers", host::spawn(membership.follow_pacemakers()));

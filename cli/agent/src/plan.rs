@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 use common::node::{BuildCapacity, NodeDescription, Role};
 use common::text::is_alphanumeric_or;
@@ -134,7 +135,7 @@ impl NodePlan {
     }
 
     /// The node's description for the cluster.
-    pub(crate) fn description(&self, key: &str) -> NodeDescription {
+    pub(crate) fn description(&self, key: &str, heart_directory: &Path) -> NodeDescription {
         let has_heart = self.roles.contains(&Role::Heart);
         NodeDescription {
             key: key.to_owned(),
@@ -145,7 +146,11 @@ impl NodePlan {
             tags: self.tags.clone(),
             zone: self.zone.clone(),
             builds: self.builds,
-            runtimes: if has_heart { heart::runtimes::offered(&self.sandboxes) } else { BTreeMap::new() },
+            runtimes: if has_heart {
+                heart::runtimes::offered(&self.sandboxes, heart_directory)
+            } else {
+                BTreeMap::new()
+            },
         }
     }
 
@@ -222,7 +227,7 @@ mod tests {
         assert_eq!(plan.router, "[::]:4253".parse().unwrap());
         assert_eq!(plan.advertised.instances, "127.0.0.7".parse::<IpAddr>().unwrap());
         assert_eq!(plan.roles.len(), 3);
-        assert!(!plan.description("key").runtimes.is_empty());
+        assert!(!plan.description("key", Path::new("heart")).runtimes.is_empty());
     }
 
     #[test]
@@ -239,7 +244,7 @@ mod tests {
         settings.roles = Some(vec![Role::Router]);
         let plan = NodePlan::new(settings, &[]).unwrap();
 
-        assert!(plan.description("key").runtimes.is_empty());
+        assert!(plan.description("key", Path::new("heart")).runtimes.is_empty());
     }
 
     #[test]

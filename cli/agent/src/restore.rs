@@ -55,7 +55,10 @@ pub async fn restore(
     let authority = backup.authority(passphrase).map_err(restore_error)?;
     let cluster = backup.cluster();
     let ttl = backup.certificate_ttl();
-    let node = backup.restore(&partial, &plan.description(&record.key)).await.map_err(restore_error)?;
+    let node = backup
+        .restore(&partial, &plan.description(&record.key, &directory.role("heart")))
+        .await
+        .map_err(restore_error)?;
     let subject = Subject { cluster, node, roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]) };
     let identity = authority.issue(&subject, now(), ttl).map_err(restore_error)?;
 

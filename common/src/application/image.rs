@@ -46,7 +46,7 @@ pub enum Capability {
     Images,
     /// Giving an instance its own network.
     Network,
-    /// Building Dockerfiles, with any builder. Its released version is `buildah`.
+    /// Building Dockerfiles, whose stored name is `buildah`, after a former builder.
     Dockerfiles,
     /// Installing Debian packages for one application.
     Apt,
@@ -86,9 +86,7 @@ impl Capability {
                 "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission \
                  to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
             }
-            Self::Dockerfiles => {
-                "an agent that runs as root, and either toolchains or buildah (`pm runtime add buildah`)"
-            }
+            Self::Dockerfiles => "an agent that runs as root, and either toolchains or Docker",
             Self::Isolation | Self::AirGap => {
                 "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables \
                  (`pm runtime add network`)"

@@ -229,6 +229,7 @@ features! {
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         HeldPreviews: "deploying a preview that was held back",
+        WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
     ],
 }
 

@@ -25,6 +25,9 @@ use common::id::{ApplicationId, InstanceId, JobId};
 
 use crate::output::retained_logs::KeptLogs;
 
+/// The file in [`Directories::builder`] with the version of the copy in use. It has the time of the download.
+pub(crate) const BUILDER_VERSION_FILE: &str = "current/version";
+
 /// The heart's data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Directories {

@@ -36,6 +36,7 @@ use crate::machine::directories::WorkDirectory;
 use crate::machine::kernel;
 use crate::machine::tools::find_tool;
 use crate::records;
+use crate::runtimes::has_builder;
 use crate::sandbox::{descriptor_path, open_below};
 
 pub(crate) use package::IMAGES_DIRECTORY;
@@ -47,9 +48,9 @@ const SHARED_BLOBS: &str = "blobs";
 pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// The capabilities of this node.
-pub(crate) fn capabilities(settings: &SandboxSettings) -> impl Iterator<Item = Capability> {
+pub(crate) fn capabilities(settings: &SandboxSettings, heart_directory: &Path) -> impl Iterator<Item = Capability> {
     let isolation = settings.isolation;
-    let fetches_builder = geteuid().is_root() && settings.toolchains != ToolchainChannel::Off;
+    let gets_builder = settings.toolchains != ToolchainChannel::Off || has_builder(heart_directory);
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
     let can_isolate = isolation != Isolation::None && supports_own_networks() && kernel::can_confine();
     [
@@ -57,7 +58,7 @@ pub(crate) fn capabilities(settings: &SandboxSettings) -> impl Iterator<Item = C
         (Capability::Network, supports_own_networks()),
         (Capability::Isolation, can_isolate),
         (Capability::AirGap, can_isolate),
-        (Capability::Dockerfiles, fetches_builder || as_root("dockerd") || as_root("buildah")),
+        (Capability::Dockerfiles, (geteuid().is_root() && gets_builder) || as_root("dockerd")),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
         (Capability::Apt, as_root("apt-get") && Path::new("/lib").is_symlink()),
     ]

@@ -122,6 +122,12 @@ class Gpgv(MirrorCases, unittest.TestCase):
             self.in_release.write_text(text)
             self.assert_refused(self.fetch(), "lacks a valid signature")
 
+    def test_archive_without_packages_is_accepted(self):
+        directory = self.root / "debian/dists/trixie"
+        (directory / self.list_path).write_bytes(lzma.compress(b""))
+        self.sign(directory, codename="trixie")
+        self.assert_accepted(self.fetch())
+
     def test_another_suite_is_refused(self):
         self.sign(self.suite, codename="bookworm-security")
         self.assert_refused(self.fetch(), "belongs to bookworm-security")

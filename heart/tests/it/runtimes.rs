@@ -96,7 +96,7 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
 
 /// Two versions that this machine has, such as `3.9` and `3.13`, or the only one.
 fn oldest_and_newest(plugin: &str) -> Vec<String> {
-    let offered = heart::runtimes::offered(&heart::config::SandboxSettings::default());
+    let offered = heart::runtimes::offered(&heart::config::SandboxSettings::default(), std::path::Path::new("heart"));
     let versions = offered.get(&PluginName::parse(plugin).unwrap());
     let mut minor: Vec<String> =
         versions.into_iter().flatten().filter(|version| version.matches('.').count() == 1).cloned().collect();

@@ -1,6 +1,6 @@
 //! Container images, Dockerfiles, compose files, own networks and Debian packages.
 
-mod buildkit;
+pub(crate) mod buildkit;
 mod dockerfiles;
 mod oracle;
 pub(crate) mod registry;
@@ -39,13 +39,13 @@ ENTRYPOINT ["/httpd", "-f", "-h", "/www"]
 
 /// A cluster for which the registry stands in for Docker Hub.
 pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
-    let (dev, registry) = cluster_with_buildah().await?;
-    buildkit::preload(&dev)?;
+    let (dev, registry) = cluster_without_builder().await?;
+    buildkit::preload(&dev).await?;
     Ok((dev, registry))
 }
 
 /// Like `cluster`, but with a node that cannot fetch BuildKit.
-async fn cluster_with_buildah() -> Result<(DevProcess, Registry)> {
+async fn cluster_without_builder() -> Result<(DevProcess, Registry)> {
     let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
     let refused = dev.pm(&["deploy", &format!("{}/library/busybox:1", registry.host)]).await?.failure()?;

@@ -127,7 +127,6 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
 #[tokio::test]
 async fn build_names_the_command_that_opens_a_registry_on_the_node() -> Result<()> {
     require(&NEEDS);
-    require(&[need::BUILDAH]);
     let (dev, registry) = crate::images::cluster().await?;
     pm(&dev, "cluster isolate").await?;
     pm(&dev, &format!("cluster isolate close {}", registry.host)).await?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::application::image::Capability;
@@ -224,7 +224,7 @@ impl Start<'_> {
             api: format!("http://{}", self.api),
             tags: self.settings.tags.clone(),
             zone: self.settings.zone.clone(),
-            runtimes: offered_runtimes(&self.settings.sandboxes),
+            runtimes: offered_runtimes(&self.settings.sandboxes, &self.data.role("heart")),
             builds: common::node::BuildCapacity::default(),
         }
     }
@@ -234,14 +234,16 @@ impl Start<'_> {
         let client = self.client.clone();
         let mut description = self.description();
         let settings = self.settings.sandboxes.clone();
+        let heart_directory = self.data.role("heart");
 
         let registering = async move {
             let mut interval = host::ticker(REGISTER_LATER_INTERVAL);
             let mut is_current = registered.is_some();
             loop {
                 if is_current {
+                    let offered = || offered_runtimes(&settings, &heart_directory);
                     description.runtimes =
-                        crate::programs::next_change(&description.runtimes, || offered_runtimes(&settings)).await;
+                        crate::programs::next_change(&description.runtimes, &heart_directory, offered).await;
                 }
                 interval.tick().await;
                 is_current = client.register_node(&description).await.is_ok();
@@ -285,8 +287,11 @@ fn is_storage_full(error: &pacemaker_client::Error) -> bool {
 }
 
 /// The runtimes of this machine. On a developer's own machine, its tools are preferred while they are supported.
-fn offered_runtimes(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
-    let mut runtimes = heart::runtimes::offered(settings);
+fn offered_runtimes(
+    settings: &heart::config::SandboxSettings,
+    heart_directory: &Path,
+) -> BTreeMap<PluginName, Vec<String>> {
+    let mut runtimes = heart::runtimes::offered(settings, heart_directory);
     for (plugin, versions) in &mut runtimes {
         if plugin.as_str() == IMAGE {
             versions.push(Capability::OwnTools.version().to_owned());

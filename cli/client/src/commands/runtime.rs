@@ -20,7 +20,7 @@ pub(crate) enum RuntimeVerb {
     List,
     /// Install languages or database servers on all nodes, with apt or dnf.
     Add {
-        /// python, node, php, ruby, go, java, postgres, mariadb, redis, buildah, compiler, tools or network.
+        /// python, node, php, ruby, go, java, postgres, mariadb, redis, compiler, tools or network.
         #[arg(required = true, value_name = "NAME", value_delimiter = ',', value_parser = Software::find)]
         software: Vec<&'static Software>,
     },

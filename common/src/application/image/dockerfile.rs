@@ -8,8 +8,6 @@ pub const QUOTES: &[char] = &['"', '\''];
 pub struct Instruction {
     /// The line on which it begins.
     pub line: usize,
-    /// The comments and blank lines before it.
-    pub comments: String,
     /// The instruction's lines as they were written, without here-documents.
     pub original: String,
     /// `ONBUILD` and a space, or nothing.
@@ -29,15 +27,10 @@ pub struct Instruction {
 pub struct HereDocument {
     /// The word that announces it, such as `<<-"EOF"`.
     pub word: String,
-    /// The line that ends it.
-    pub delimiter: String,
-    /// The here-document's text with Unix line endings; none if the delimiter is missing.
-    pub text: Option<String>,
 }
 
 /// All instructions, in order.
 pub fn parse(file: &str) -> Vec<Instruction> {
-    let file = file.trim_start_matches('\u{feff}');
     let has_backtick = file
         .lines()
         .take_while(|line| line.starts_with('#'))
@@ -53,7 +46,6 @@ pub fn parse(file: &str) -> Vec<Instruction> {
         if current.original.is_empty() {
             current.line = number;
             if is_comment {
-                current.comments.push_str(line);
                 continue;
             }
         }
@@ -108,13 +100,9 @@ fn read_document<'a>(word: &str, lines: &mut (impl Iterator<Item = (usize, &'a s
     }
 
     let mut ahead = lines.clone();
-    let mut text = String::new();
     let has_end = ahead.any(|(_, line)| {
         let line = line.trim_end_matches(['\r', '\n']);
         let line = line.trim_start_matches(|character| strips_tabs && character == '\t');
-        if line != delimiter {
-            text.extend([line, "\n"]);
-        }
         line == delimiter
     });
 
@@ -124,7 +112,7 @@ fn read_document<'a>(word: &str, lines: &mut (impl Iterator<Item = (usize, &'a s
     }
 
     *lines = ahead;
-    Some(HereDocument { word: word.to_owned(), delimiter, text: has_end.then_some(text) })
+    Some(HereDocument { word: word.to_owned() })
 }
 
 /// The part of a word that follows the operator of a here-document.

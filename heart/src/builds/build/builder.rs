@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
+use std::{fmt, fs, io};
 
 use common::assignment::AssignedBuild;
 use common::instance::{Failure, FailureCode};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Shared, aborted, blocking};
 use crate::config::ToolchainChannel;
 use crate::failure::failure;
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{BUILDER_VERSION_FILE, WorkDirectory};
 use crate::machine::tools::find_tool;
 use crate::toolchains::OriginScript;
 
@@ -27,26 +27,57 @@ const RENEWAL_AGE: Duration = Duration::from_hours(30 * 24);
 const RETRY_DELAY: Duration = Duration::from_hours(1);
 /// The time for which the replaced copy stays for the builds that use it.
 const REPLACED_AGE: Duration = Duration::from_hours(24);
-/// The file with the version of the copy in use. Its modification time is the time of the download.
-const VERSION_FILE: &str = "current/version";
+
+/// The version of Docker's engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EngineVersion {
+    pub(super) major: u32,
+    minor: u32,
+}
+
+impl EngineVersion {
+    /// The first engine that accepts letters in `--chmod`, and applies the mode to the directories that a copy creates.
+    pub(super) const FULL_CHMOD: Self = Self::new(28, 1);
+
+    pub(super) const fn new(major: u32, minor: u32) -> Self {
+        Self { major, minor }
+    }
+
+    /// Reads the beginning of a text such as `28.5.2+dfsg4`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.trim().split('.');
+        Some(Self::new(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    }
+}
+
+impl fmt::Display for EngineVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.major, self.minor)
+    }
+}
 
 /// The copy of BuildKit on this node.
 pub(super) struct FetchedBuilder {
     pub(super) directory: PathBuf,
-    /// The major version of Docker's engine.
-    pub(super) major: u32,
+    pub(super) version: EngineVersion,
 }
 
 impl FetchedBuilder {
     fn find(store: &Path) -> Option<Self> {
-        let version = fs::read_to_string(store.join(VERSION_FILE)).ok()?;
-        Some(Self { directory: store.join("current"), major: *range::numbers(version.trim()).first()? })
+        let version = fs::read_to_string(store.join(BUILDER_VERSION_FILE)).ok()?;
+        Some(Self { directory: store.join("current"), version: EngineVersion::parse(&version)? })
     }
 }
 
 fn is_younger(path: &Path, age: Duration) -> bool {
     let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
     modified.is_ok_and(|time| time.elapsed().unwrap_or_default() < age)
+}
+
+/// True if the node's copy is missing, is old, or would have to refuse `--chmod`.
+fn needs_fetching(store: &Path) -> bool {
+    let Some(builder) = FetchedBuilder::find(store) else { return true };
+    builder.version < EngineVersion::FULL_CHMOD || !is_younger(&store.join(BUILDER_VERSION_FILE), RENEWAL_AGE)
 }
 
 impl Shared {
@@ -58,9 +89,8 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<FetchedBuilder, Failure> {
         let store = self.directories.builder();
-        let is_due = || !is_younger(&store.join(VERSION_FILE), RENEWAL_AGE);
-        let can_build_anyway = FetchedBuilder::find(&store).is_some()
-            || ["dockerd", "buildah"].into_iter().any(|name| find_tool(name).is_some());
+        let is_due = || needs_fetching(&store);
+        let can_build_anyway = FetchedBuilder::find(&store).is_some() || find_tool("dockerd").is_some();
         let may_postpone = || can_build_anyway && is_younger(&store.join("failed"), RETRY_DELAY);
 
         let mut cause = failure(FailureCode::FetchFailed, "the last attempt failed less than an hour ago");
@@ -89,7 +119,7 @@ impl Shared {
             }
         }
 
-        if !is_younger(&store.join(VERSION_FILE), REPLACED_AGE) {
+        if !is_younger(&store.join(BUILDER_VERSION_FILE), REPLACED_AGE) {
             let replaced = store.join("replaced");
             blocking(move || remove_if_present(&replaced)).await?;
         }
@@ -124,4 +154,21 @@ fn replace(fetched: &Path, store: &Path) -> io::Result<()> {
         fs::rename(&current, replaced)?;
     }
     fs::rename(fetched, current)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recent_copy_is_replaced_if_its_engine_gets_chmod_wrong() {
+        let store = tempfile::tempdir().unwrap();
+
+        for (version, is_replaced) in [("26.1.5\n", true), ("28.0.4\n", true), ("28.5.2\n", false), ("29.0.0\n", false)]
+        {
+            host::write_private(&store.path().join(BUILDER_VERSION_FILE), version.as_bytes()).unwrap();
+
+            assert_eq!(needs_fetching(store.path()), is_replaced, "{version}");
+        }
+    }
 }

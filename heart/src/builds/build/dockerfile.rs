@@ -1,28 +1,24 @@
-//! Builds a Dockerfile inside the build's sandbox, with the first builder that can build it correctly.
+//! Builds a Dockerfile inside the build's sandbox, with the fetched BuildKit, or else with the node's own Docker.
 //!
-//! ```text
-//! the fetched BuildKit ─► the programs of an installed Docker ─► an installed buildah
-//! ```
-//! Each builder turns the file into a [`Recipe`], or refuses a line. Its script runs after `setup.sh`, with the
-//! variables of `environment`, and leaves the image in `/tmp/image`.
+//! An engine turns the file into a [`Recipe`], or refuses a line. `setup.sh` and `buildkit.sh` then run with the
+//! variables of `environment`, and leave the image in `/tmp/image`.
 
-mod buildah;
 mod buildkit;
 mod environment;
 mod export;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::SystemTime;
 
 use common::application::ShellScript;
 use common::application::image::RegistryAccess;
 use common::assignment::AssignedBuild;
 use common::instance::{Failure, FailureCode};
+use common::text;
 use host::remove_if_present;
 use package::{ImageTree, Limits};
 use rustix::fs::OFlags;
@@ -33,19 +29,18 @@ use super::{Shared, aborted, blocking};
 use crate::failure::{disk_failure, failure};
 use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
-use crate::machine::tools::find_tool;
 use crate::packages::image::needs_sandbox;
 use crate::process::kind::AssignedProcess;
 use crate::sandbox::{Mount, UserRange};
 
-/// The directory in which `setup.sh` expects the files of a recipe.
+/// The directory in which `setup.sh` expects the Dockerfile.
 const SANDBOX_PATH: &str = "/run/paasmaker/dockerfile";
 
 /// The largest Dockerfile. The longest real ones have some ten kilobytes.
 const FILE_MAX_BYTES: u64 = 16 << 20;
 
-/// The name of a recipe's file that a step executes. No here-document has this name.
-const SCRIPT: &str = "=script";
+/// The two parts of the build's script.
+const SCRIPTS: [&str; 2] = [include_str!("dockerfile/setup.sh"), include_str!("dockerfile/buildkit.sh")];
 
 type Variables = BTreeMap<String, String>;
 
@@ -64,12 +59,10 @@ pub(super) struct DockerfileBuild<'a> {
     pub(super) arguments: &'a Variables,
 }
 
-/// Everything that one builder needs for a Dockerfile.
-#[derive(Debug, Default)]
+/// Everything that an engine needs for a Dockerfile.
+#[derive(Debug)]
 struct Recipe {
-    script: &'static str,
-    /// `Dockerfile` and the files that it refers to, by their paths.
-    files: BTreeMap<String, String>,
+    dockerfile: Vec<u8>,
     variables: Variables,
     /// The builder's programs, unless the node has installed them.
     programs: Option<Mount>,
@@ -87,22 +80,21 @@ struct Refusal {
 impl DockerfileBuild<'_> {
     /// Builds the image into the build's `/tmp/image`. Returns the length of the job's log.
     pub(super) async fn run(&self) -> Result<u64, Failure> {
-        let text = self.read().await?;
+        let dockerfile = self.read().await?;
         let fetching = self.heart.image_builder(self.assigned, self.directory, self.cancelled);
         let fetched = Box::pin(fetching).await;
         let engines = Vec::from_iter(fetched.iter().map(Engine::fetched).chain(Engine::installed().await));
         let fetch_failure = fetched.err();
 
         // The first reason why an engine did not build the Dockerfile.
-        let mut obstacle = None;
-        let notice = |builder: &str, obstacle: Option<&Failure>| {
-            let reason = &obstacle.or(fetch_failure.as_ref())?.message;
-            Some(format!("building with this node's {builder}: {reason}"))
-        };
-
+        let mut obstacle: Option<Failure> = None;
         for engine in engines {
-            let failure = match self.until_cancelled(engine.recipe(self, &text)).await {
-                Ok(recipe) => match self.follow(recipe, notice("Docker", obstacle.as_ref())).await {
+            let reason = obstacle.as_ref().or(fetch_failure.as_ref());
+            let notice = reason.map(|reason| format!("building with this node's Docker: {}", reason.message));
+            let planning = Box::pin(engine.recipe(self, &dockerfile));
+
+            let failure = match self.cancelled.run_until_cancelled(planning).await.ok_or_else(aborted)? {
+                Ok(recipe) => match self.follow(recipe, notice).await {
                     Err(failure) if fs::remove_file(self.directory.temporary().join("not-started")).is_ok() => {
                         Failure { message: "could not start BuildKit".to_owned(), ..failure }
                     }
@@ -115,22 +107,10 @@ impl DockerfileBuild<'_> {
             obstacle.get_or_insert(failure);
         }
 
-        if find_tool("buildah").is_none() {
-            return Err(obstacle.unwrap_or_else(|| without_builder(fetch_failure)));
-        }
-        let notice = notice("buildah, whose results can differ from Docker's", obstacle.as_ref());
-        let recipe = self.until_cancelled(buildah::recipe(self, &text)).await;
-        self.follow(recipe.map_err(|refusal| obstacle.unwrap_or(refusal))?, notice).await
+        Err(obstacle.unwrap_or_else(|| without_builder(fetch_failure)))
     }
 
-    async fn until_cancelled(
-        &self,
-        planning: impl Future<Output = Result<Recipe, Failure>>,
-    ) -> Result<Recipe, Failure> {
-        self.cancelled.run_until_cancelled(Box::pin(planning)).await.ok_or_else(aborted)?
-    }
-
-    async fn read(&self) -> Result<String, Failure> {
+    async fn read(&self) -> Result<Vec<u8>, Failure> {
         let source = self.directory.code();
         let file = self.file.to_owned();
         host::blocking(move || read(&source, &file)).await.map_err(|error| {
@@ -143,24 +123,16 @@ impl DockerfileBuild<'_> {
         })
     }
 
-    /// True if a path in the context is a file.
-    fn has_file(&self, path: &str) -> bool {
-        open(&self.directory.code(), &format!("{}/{path}", self.context))
-            .and_then(|file| file.metadata())
-            .is_ok_and(|metadata| metadata.is_file())
-    }
-
     fn refused(&self, refusal: &Refusal) -> Failure {
         failure(FailureCode::PrepareFailed, format!("{}:{refusal}", self.file))
     }
 
-    /// Runs a builder's script.
+    /// Runs the build's script.
     async fn follow(&self, mut recipe: Recipe, notice: Option<String>) -> Result<u64, Failure> {
         let heart = self.heart;
         let assigned = self.assigned;
         let directory = self.directory;
-        let script =
-            [ShellScript { commands: vec![include_str!("dockerfile/setup.sh").to_owned(), recipe.script.to_owned()] }];
+        let script = [ShellScript { commands: SCRIPTS.map(str::to_owned).into() }];
         let process = AssignedProcess::of_build(assigned, directory);
         let (mut scripts, _) = heart.scripts_of(assigned, &process)?;
         recipe.notices.extend(notice);
@@ -175,7 +147,7 @@ impl DockerfileBuild<'_> {
         let recipe_directory = directory.root().join("dockerfile");
         sandbox.mounts.push(Mount::read(&recipe_directory, SANDBOX_PATH));
         sandbox.mounts.extend(recipe.programs);
-        blocking(move || write(&recipe.files, &recipe_directory)).await?;
+        blocking(move || write(&recipe.dockerfile, &recipe_directory)).await?;
 
         let log_length = Box::pin(heart.run_with_job_log(assigned, directory, &scripts, self.cancelled)).await?;
         let temporary = directory.temporary();
@@ -191,7 +163,8 @@ fn open(source: &Path, file: &str) -> io::Result<File> {
     ImageTree::open(source, None, Limits::default())?.resolve(Path::new(file), OFlags::NONBLOCK)
 }
 
-fn read(source: &Path, file: &str) -> io::Result<String> {
+/// Reads a Dockerfile. Its bytes stay as they are, except for UTF-16, which BuildKit cannot read.
+fn read(source: &Path, file: &str) -> io::Result<Vec<u8>> {
     let mut limited = open(source, file)?.take(FILE_MAX_BYTES);
     let mut bytes = Vec::new();
     limited.read_to_end(&mut bytes)?;
@@ -199,44 +172,28 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
 
-    if bytes.contains(&0) {
-        return common::text::decode(&bytes).map_err(io::Error::other);
+    if !text::is_utf_16(&bytes) {
+        return Ok(bytes);
     }
-    // Docker accepts an older code page, which mostly occurs in comments.
-    let characters = bytes
-        .utf8_chunks()
-        .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().copied().map(char::from)));
-    Ok(characters.skip_while(|character| *character == '\u{feff}').collect())
+    let decoded = text::decode(&bytes).map_err(|error| io::Error::other(format!("line {}: {error}", error.line)))?;
+    Ok(decoded.into_bytes())
 }
 
 fn without_builder(fetch_failure: Option<Failure>) -> Failure {
     let mut failure = fetch_failure.unwrap_or_else(aborted);
-    failure
-        .message
-        .push_str(". `pm runtime add buildah` installs another builder, and `pm deploy --translate` needs none");
+    failure.message.push_str(". Install Docker on the node, or use `pm deploy --translate`, which needs no builder");
     failure
 }
 
-/// Writes the files with Docker's modes, whatever the agent's umask is.
-fn write(files: &BTreeMap<String, String>, target: &Path) -> io::Result<()> {
-    remove_if_present(target)?;
-    for (path, text) in files {
-        let path = target.join(path);
-        for directory in [target, path.parent().unwrap_or(target)] {
-            fs::create_dir_all(directory)?;
-            fs::set_permissions(directory, Permissions::from_mode(0o755))?;
-        }
+/// Writes the Dockerfile into a new directory that the sandbox can read, whatever the agent's umask is.
+fn write(dockerfile: &[u8], directory: &Path) -> io::Result<()> {
+    remove_if_present(directory)?;
+    fs::create_dir_all(directory)?;
+    fs::set_permissions(directory, Permissions::from_mode(0o755))?;
 
-        let mut file = File::create(&path)?;
-        file.write_all(text.as_bytes())?;
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        if path.ends_with(SCRIPT) {
-            file.set_permissions(Permissions::from_mode(0o755))?;
-            // Some versions of buildah put the time of a mounted file into the key of their cache.
-            file.set_modified(SystemTime::UNIX_EPOCH)?;
-        }
-    }
-    Ok(())
+    let path = directory.join("Dockerfile");
+    fs::write(&path, dockerfile)?;
+    fs::set_permissions(path, Permissions::from_mode(0o644))
 }
 
 /// Adds the remedy if the builder was refused by a registry in a confined network. The operators of a workspace choose
@@ -275,18 +232,22 @@ mod tests {
             std::os::unix::fs::symlink(target, source.join(link)).unwrap();
         }
 
-        assert_eq!(read(&source, "inside").unwrap(), "FROM a");
+        assert_eq!(read(&source, "inside").unwrap(), b"FROM a");
         assert!(read(&source, "outside").is_err());
     }
 
     #[test]
-    fn dockerfile_is_read_in_the_encodings_of_windows() {
+    fn dockerfile_keeps_its_bytes_unless_it_is_utf_16() {
         let source = tempfile::tempdir().unwrap();
-
-        for bytes in [&b"\xef\xbb\xbf#\xc3\xa9"[..], b"#\xe9", b"\xff\xfe#\0\xe9\0"] {
+        let read_back = |bytes: &[u8]| {
             fs::write(source.path().join("Dockerfile"), bytes).unwrap();
+            read(source.path(), "Dockerfile").map_err(|error| error.to_string())
+        };
 
-            assert_eq!(read(source.path(), "Dockerfile").unwrap(), "#é");
+        for bytes in [&b"\xef\xbb\xbf#\xc3\xa9"[..], b"#\xe9\r\n"] {
+            assert_eq!(read_back(bytes).unwrap(), bytes);
         }
+        assert_eq!(read_back(b"\xff\xfe#\0\xe9\0").unwrap(), "#é".as_bytes());
+        assert!(read_back(b"\xff\xfe#\0\n\0\0\xd8").unwrap_err().starts_with("line 2: "));
     }
 }

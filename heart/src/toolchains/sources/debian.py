@@ -76,7 +76,8 @@ def read_lists(release: str) -> dict[str, Package]:
     """Returns the newest version of each package in a release and its security archive."""
     packages: dict[str, Package] = {}
     for base, suite in (MIRROR, release), (f"{MIRROR}-security", f"{release}-security"):
-        for paragraph in verified_list(base, suite).strip().split("\n\n"):
+        # The security archive of a future release is empty.
+        for paragraph in filter(None, verified_list(base, suite).strip().split("\n\n")):
             package = dict(FIELD.findall(paragraph), Base=base)
             known = packages.get(package["Package"])
             if not known or rank(known["Version"]) < rank(package["Version"]):

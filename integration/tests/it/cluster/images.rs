@@ -64,8 +64,9 @@ async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
 
 #[tokio::test]
 async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_cut() -> Result<()> {
-    require(&[need::BUILDAH, need::BUSYBOX, need::REDIS]);
+    require(&[need::BUSYBOX, need::REDIS]);
     let mut cluster = NamespaceCluster::start_realistic(&THREE, 0, 640).await?;
+    crate::images::buildkit::preload_three(&cluster).await?;
     deploy(&cluster).await?;
     let store = format!("echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}", redis("SET word kept"));
     let (_, instance) = run_inside(&cluster, &store).await?;

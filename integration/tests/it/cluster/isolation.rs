@@ -189,9 +189,10 @@ async fn ports_of(cluster: &NamespaceCluster, application: &str) -> Result<Vec<(
 
 /// Starts the cluster with its surroundings and neighbors, and shows that a program of a node reaches all targets.
 async fn start() -> Result<(NamespaceCluster, Targets)> {
-    require(&[need::BUSYBOX, need::BUILDAH, need::REDIS]);
+    require(&[need::BUSYBOX, need::REDIS]);
     let cluster = NamespaceCluster::start_with_spares(&THREE, 1).await?;
     surroundings::build(&cluster).await?;
+    crate::images::buildkit::preload_three(&cluster).await?;
 
     pm(&cluster, "service offer add search --program").await?;
     pm(&cluster, &format!("cluster isolate open localhost:{MAIL_RELAY}")).await?;

@@ -6,7 +6,7 @@ mount -t overlay overlay -o "lowerdir=$debian,upperdir=$place/upper,workdir=$pla
 if [ "$5" = WithPrograms ]; then
     mkdir -p "$place"/usr-{upper,work}
     mount -t overlay overlay -o "lowerdir=$debian/usr:/usr,upperdir=$place/usr-upper,workdir=$place/usr-work" "$root/usr"
-    cp -an /etc/{alternatives,containers,mysql,postgresql-common} "$root/etc"
+    cp -an /etc/{alternatives,mysql,postgresql-common} "$root/etc"
 fi
 # The settings of the network are the only ones in /proc/sys that do not belong to this whole machine.
 export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network

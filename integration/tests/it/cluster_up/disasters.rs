@@ -39,10 +39,11 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
     use Row::{Files, Image, Mariadb, Network, Plain, Redis, Sleeper, Sqlite, Standby};
     let rows = [Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper, Sqlite];
     let events = [Clone, Restore, Move, Drain, MachineLost, AllLost];
-    require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH, need::BUSYBOX, need::SQLITE]);
+    require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDKIT, need::BUSYBOX, need::SQLITE]);
 
     let servers = &Servers::boot_with(4, System::WithPrograms).await?;
     servers.run("pm up --minimal one two three").await?;
+    servers.copy_builder(&[1, 2, 3]).await?;
 
     let computer = servers.computer();
     let deployments =

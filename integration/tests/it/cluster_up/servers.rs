@@ -154,6 +154,17 @@ impl Servers {
         }
     }
 
+    /// Copies BuildKit into the data directories of nodes, which have no way out to fetch it.
+    pub(crate) async fn copy_builder(&self, machines: &[u8]) -> Result<()> {
+        let builder = need::BUILDKIT.path();
+        for machine in machines {
+            let store = format!("{}/data/heart/builder", self.network.namespace(*machine));
+            let line = format!("mkdir -p {store} && cp -r '{}' {store}/current", builder.display());
+            run_in_shell(Command::new("bash"), self.directory(), &line).await?.success()?;
+        }
+        Ok(())
+    }
+
     /// The administrator's working directory.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()

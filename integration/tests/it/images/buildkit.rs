@@ -5,8 +5,10 @@ use std::fs::{self, File};
 use std::time::SystemTime;
 
 use anyhow::Result;
+use common::application::image::Capability;
 use common::id::JobId;
-use integration::{DevOptions, DevProcess, eventually};
+use common::manifest::runtime::IMAGE;
+use integration::{DevOptions, DevProcess, NamespaceCluster, eventually};
 use testing::{need, require};
 use tokio::process::Command;
 
@@ -16,19 +18,45 @@ use crate::needs::assert_has;
 use crate::sources::git;
 use crate::support::{pm_line, processes_of};
 
-/// Gives a node the builder that `scripts/install-test-tools` has fetched.
-pub(super) fn preload(dev: &DevProcess) -> Result<()> {
+/// Gives a node the builder that `scripts/install-test-tools` has fetched, and waits until it offers that.
+pub(super) async fn preload(dev: &DevProcess) -> Result<()> {
     require(&[need::BUILDKIT]);
     let store = dev.data().join("heart/builder");
     fs::create_dir_all(&store)?;
-    Ok(std::os::unix::fs::symlink(need::BUILDKIT.path(), store.join("current"))?)
+    std::os::unix::fs::symlink(need::BUILDKIT.path(), store.join("current"))?;
+
+    eventually("the node has found the builder", async || {
+        is_offered_by(1, &pm(dev, "runtime list").await.ok()?).then_some(())
+    })
+    .await
+}
+
+/// Like [`preload`], for three machines.
+pub(crate) async fn preload_three(cluster: &NamespaceCluster) -> Result<()> {
+    require(&[need::BUILDKIT]);
+    let builder = need::BUILDKIT.path();
+    let script = r#"mkdir -p "$PM_DATA_DIR/heart/builder" && ln -s "$0" "$PM_DATA_DIR/heart/builder/current""#;
+    for machine in 1..=3 {
+        cluster.run_on(machine, "sh", &["-c", script, &builder.to_string_lossy()]).await?.success()?;
+    }
+
+    eventually("the nodes have found the builder", async || {
+        is_offered_by(3, &cluster.pm(&["runtime", "list"]).await.ok()?.stdout).then_some(())
+    })
+    .await
+}
+
+/// True if `pm runtime list` has printed that this many nodes build Dockerfiles.
+fn is_offered_by(nodes: u8, runtimes: &str) -> bool {
+    let expected = [IMAGE, Capability::Dockerfiles.version(), &nodes.to_string()].join(" ");
+    runtimes.lines().any(|line| Vec::from_iter(line.split_whitespace()).join(" ") == expected)
 }
 
 /// An isolated cluster with BuildKit, and without a registry.
 pub(super) async fn cluster() -> Result<DevProcess> {
     require(&[need::ROOT, need::BUSYBOX, need::NFTABLES]);
     let dev = DevProcess::start().await?;
-    preload(&dev)?;
+    preload(&dev).await?;
     pm(&dev, "cluster isolate").await?;
     Ok(dev)
 }

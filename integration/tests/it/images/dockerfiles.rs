@@ -1,10 +1,9 @@
-//! Dockerfiles that are built although they could be translated, or whose syntax is newer than the node's `buildah`.
+//! Dockerfiles with here-documents or an init, and those that are built although they could be translated.
 
 use anyhow::Result;
-use integration::{PmOutput, eventually};
-use tokio::process::Command;
+use integration::eventually;
 
-use super::{cluster, cluster_with_buildah, deploy, page, pm, run_inside};
+use super::{cluster, cluster_without_builder, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
 
 /// The last lines of a Dockerfile whose image serves its own files.
@@ -33,7 +32,7 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
 
 #[tokio::test]
 async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<()> {
-    let (dev, _registry) = cluster_with_buildah().await?;
+    let (dev, _registry) = cluster().await?;
     let files = [("Dockerfile", DOCKERFILE), (".dockerignore", "*\n!linked\n"), ("linked", "")];
 
     deploy(&dev, "modern", &files).await?.success()?;
@@ -48,67 +47,14 @@ async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<(
     Ok(())
 }
 
-/// D4
 #[tokio::test]
-async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
-    let (dev, _registry) = cluster_with_buildah().await?;
+async fn node_without_buildkit_refuses_a_dockerfile_although_it_has_buildah() -> Result<()> {
+    let (dev, _registry) = cluster_without_builder().await?;
 
-    for mount in ["type=bind,from=files,source=/made,target=/in", "target=/in"] {
-        let dockerfile = format!(
-            "FROM busybox:1 AS files\nCOPY version /made/\nFROM busybox:1\n\
-             RUN --mount={mount} cp /in/version /index.html\n{SERVE_ROOT}"
-        );
-        for version in ["old", "newer"] {
-            let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
-            deploy(&dev, "bound", &files).await?.success()?;
+    let refused =
+        deploy(&dev, "built", &[("Dockerfile", &format!("FROM busybox:1\n{SERVE_ROOT}"))]).await?.failure()?;
 
-            assert_eq!(page(&dev, "bound").await?, version, "{mount}");
-        }
-    }
-    dev.mark_passed();
-    Ok(())
-}
-
-/// D5
-#[tokio::test]
-async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()> {
-    let (dev, _registry) = cluster_with_buildah().await?;
-    let set = ["env", "set", "private", "TOKEN"];
-    PmOutput::with_input(&dev.config_home(), &set, "twelve-bytes").await?.success()?;
-    let dockerfile = format!(
-        "FROM busybox:1\nRUN --mount=type=secret,id=TOKEN wc -c </run/secrets/TOKEN >/index.html\n\
-         RUN cat /dev/shm/* /var/private/* /run/secrets/* >>/index.html || true\n{SERVE_ROOT}"
-    );
-
-    deploy(&dev, "private", &[("Dockerfile", &dockerfile)]).await?.success()?;
-
-    assert_eq!(page(&dev, "private").await?, "12\n");
-    dev.mark_passed();
-    Ok(())
-}
-
-/// D6, D8, H8, X7
-#[tokio::test]
-async fn buildah_is_announced_and_keeps_locked_cache_mounts_and_recent_layers() -> Result<()> {
-    let (dev, _registry) = cluster_with_buildah().await?;
-    pm(&dev, "env set cached NO_PROXY=inside").await?;
-    let mounts = "--mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/b,sharing=locked";
-    let dockerfile = format!(
-        "FROM busybox:1\nRUN {mounts} echo $NO_PROXY >/a/file\nCOPY version /\n\
-         RUN {mounts} cat /a/file /version >/index.html\n{SERVE_ROOT}"
-    );
-
-    for version in ["1", "2", "3"] {
-        let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
-        let output = deploy(&dev, "cached", &files).await?.success()?;
-
-        assert_has(&output.stderr, &["building with this node's", "`toolchains` is off"]);
-        assert_eq!(page(&dev, "cached").await?, format!("inside\n{version}"));
-    }
-
-    let layers =
-        Command::new("find").arg(dev.data().join("heart/cache")).args(["-name", "index.html"]).output().await?;
-    assert_eq!(String::from_utf8(layers.stdout)?.lines().count(), 2);
+    assert_has(&refused.stderr, &["either toolchains or Docker"]);
     dev.mark_passed();
     Ok(())
 }

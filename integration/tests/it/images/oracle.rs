@@ -37,4 +37,9 @@ mod gate {
     async fn mounts_secrets_and_layers_work_as_in_docker() -> Result<()> {
         check(&["bind-mount", "cache-mount", "directory-replaced", "secrets", "volume"]).await
     }
+
+    #[tokio::test]
+    async fn modes_and_encodings_give_the_same_files_as_in_docker() -> Result<()> {
+        check(&["copy-chmod", "copy-chmod-symbolic", "latin-1"]).await
+    }
 }

@@ -140,8 +140,13 @@ fn check_capabilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection
         Capability::Dockerfiles => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
-    let reason = format!("no node can {action}: a node needs {}", capability.needs());
-    Err(RejectionCode::NotOffered.with(reason))
+    // A job can store this sentence, so old logs must get the old one.
+    let needs = if capability == Capability::Dockerfiles && !state.supports(Feature::WithoutBuildah) {
+        "an agent that runs as root, and either toolchains or buildah (`pm runtime add buildah`)"
+    } else {
+        capability.needs()
+    };
+    Err(RejectionCode::NotOffered.with(format!("no node can {action}: a node needs {needs}")))
 }
 
 /// True if the node can run the tools of a runtime, and has its version unless a toolchain provides that.

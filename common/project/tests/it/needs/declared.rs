@@ -55,12 +55,12 @@ pub(super) fn check_new(files: &Files<'_>, expected: &[&str]) {
 #[test]
 fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere() {
     let files = [DOCKERFILE, PACKAGE, ("main.js", "")];
-    let without_buildah =
+    let without_builder =
         [RuntimeView { plugin: "paasmaker.runtime.node".to_owned(), version: "22.1.0".to_owned(), nodes: 1 }];
 
     check_new(&files, &["`web` is built as an image", "!not built"]);
     assert_has(
-        &new_plan(&files, &without_buildah, &ExistingApplication::default()),
+        &new_plan(&files, &without_builder, &ExistingApplication::default()),
         &["`web` runs `node main.js`", "is not built as an image, because that takes a node with"],
     );
     check(&files, &["`web` runs `node main.js`", "!is built as an image"]);

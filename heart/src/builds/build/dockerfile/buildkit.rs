@@ -3,22 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::application::image::dockerfile::{Instruction, QUOTES, parse, words};
+use common::application::image::dockerfile::{Instruction, QUOTES, parse};
 use common::application::image::{DOCKER_HUB, RegistryAccess, repository};
 use common::instance::Failure;
+use common::text::decode_lossy;
 use node::registry::RemoteImage;
 use serde_json::json;
 
 use super::environment::proxy_key;
 use super::{DockerfileBuild, Recipe, Refusal, Variables};
-use crate::builds::build::builder::FetchedBuilder;
+use crate::builds::build::builder::{EngineVersion, FetchedBuilder};
 use crate::machine::tools::{find_tool, run_tool};
 use crate::sandbox::Mount;
 
 /// The first engine that can keep its layers in containerd, and applies our mirrors.
-const OLDEST_ENGINE: u32 = 25;
-/// The first engine that applies `--chmod` to the directory that a copy creates, and accepts letters in it.
-const FULL_CHMOD_ENGINE: u32 = 28;
+const OLDEST_ENGINE: EngineVersion = EngineVersion::new(25, 0);
 /// The most notices about differences from Docker in one build.
 const DIFFERENCES_LISTED: usize = 20;
 /// The standard frontend, which turns a Dockerfile into steps. Each engine has a copy from its own time.
@@ -36,15 +35,15 @@ const PLUGIN_PATH: &str =
 /// The programs of Docker's engine. A daemon that the node runs is never contacted.
 #[derive(Debug)]
 pub(super) struct Engine {
-    major: u32,
+    version: EngineVersion,
     /// The directory of the programs. `None` means the programs that are installed on the node.
     directory: Option<PathBuf>,
 }
 
-/// A flag that older engines lack.
+/// A flag that older engines lack, or get wrong.
 struct NewerFlag {
     /// The first engine that has the flag.
-    since: u32,
+    since: EngineVersion,
     /// True if the standard frontend adds the flag to older engines.
     is_in_frontend: bool,
     alternative: &'static str,
@@ -56,13 +55,15 @@ impl NewerFlag {
         let (name, value) = flag.split_once('=').unwrap_or((&flag, ""));
         let has_variable = value.split(',').any(|option| option.starts_with("env="));
         let (since, is_in_frontend, alternative) = match name {
-            "--exclude" => (29, true, "list the files in .dockerignore"),
-            "--parents" => (29, true, "copy each directory by itself"),
-            "--unpack" => (29, true, "unpack the archive with RUN"),
-            "--mount" if has_variable => (28, true, "read the secret from its file in /run/secrets"),
-            // Older engines silently ignore such a mode.
-            "--chmod" if u32::from_str_radix(value, 8).is_err() => {
-                (FULL_CHMOD_ENGINE, false, "use a number such as 755")
+            "--exclude" => (EngineVersion::new(29, 0), true, "list the files in .dockerignore"),
+            "--parents" => (EngineVersion::new(29, 0), true, "copy each directory by itself"),
+            "--unpack" => (EngineVersion::new(29, 0), true, "unpack the archive with RUN"),
+            "--mount" if has_variable => {
+                (EngineVersion::new(28, 0), true, "read the secret from its file in /run/secrets")
+            }
+            // Older engines ignore a mode with letters or a variable, and give new directories the mode 755.
+            "--chmod" if value.trim_start_matches('0') != "755" => {
+                (EngineVersion::FULL_CHMOD, false, "let the node fetch a newer BuildKit, or use `RUN chmod`")
             }
             _ => return None,
         };
@@ -72,7 +73,7 @@ impl NewerFlag {
 
 impl Engine {
     pub(super) fn fetched(builder: &FetchedBuilder) -> Self {
-        Self { major: builder.major, directory: Some(builder.directory.clone()) }
+        Self { version: builder.version, directory: Some(builder.directory.clone()) }
     }
 
     /// The node's own programs, if they are complete and new enough.
@@ -80,16 +81,17 @@ impl Engine {
         find_tool("containerd")?;
         PLUGIN_PATH.split(':').find(|path| Path::new(path).join("docker-buildx").exists())?;
         let output = host::blocking(|| run_tool("dockerd", &["--version"], "")).await.ok()?;
-        let major = output.strip_prefix("Docker version ")?.split('.').next()?.parse().ok()?;
-        (major >= OLDEST_ENGINE).then_some(Self { major, directory: None })
+        let version = EngineVersion::parse(output.strip_prefix("Docker version ")?)?;
+        (version >= OLDEST_ENGINE).then_some(Self { version, directory: None })
     }
 
-    pub(super) async fn recipe(&self, build: &DockerfileBuild<'_>, text: &str) -> Result<Recipe, Failure> {
-        let instructions = parse(text);
-        let (text, named_frontend) = normalize(text, &instructions);
-        let differences = instructions.iter().filter_map(|instruction| {
-            let difference = self.difference(instruction, build)?;
-            Some(format!("{}:{}: {difference}", build.file, instruction.line))
+    pub(super) async fn recipe(&self, build: &DockerfileBuild<'_>, dockerfile: &[u8]) -> Result<Recipe, Failure> {
+        let instructions = parse(&decode_lossy(dockerfile));
+        let (dockerfile, named_frontend) = normalize(dockerfile, &instructions);
+        let converted = instructions.iter().filter(|instruction| copies_windows_lines(instruction));
+        let differences = converted.map(|instruction| {
+            let difference = "the file gets Unix line endings, although Docker would keep those of Windows";
+            format!("{}:{}: {difference}", build.file, instruction.line)
         });
         let mut notices: Vec<String> = differences.take(DIFFERENCES_LISTED).collect();
 
@@ -99,8 +101,8 @@ impl Engine {
             && is_standard(name)
             && !can_fetch(name, build.registries).await
         {
-            notices
-                .push(format!("could not fetch {name}, so the frontend of Docker {} reads {}", self.major, build.file));
+            let major = self.version.major;
+            notices.push(format!("could not fetch {name}, so the frontend of Docker {major} reads {}", build.file));
             frontend = None;
         }
         self.check(&instructions, frontend.as_deref()).map_err(|refusal| build.refused(&refusal))?;
@@ -112,37 +114,17 @@ impl Engine {
             .collect();
         variables.extend([
             ("PM_PROGRAMS".to_owned(), format!("{FETCHED_PATH}/bin:{PLUGIN_PATH}")),
-            ("PM_ENGINE".to_owned(), self.major.to_string()),
+            ("PM_ENGINE".to_owned(), self.version.major.to_string()),
             ("PM_MIRRORS".to_owned(), mirrors(build.registries)),
         ]);
         variables.extend(frontend.map(|name| ("PM_VALUE_BUILDKIT_SYNTAX".to_owned(), name)));
 
         Ok(Recipe {
-            script: include_str!("buildkit.sh"),
-            files: [("Dockerfile".to_owned(), text)].into(),
+            dockerfile,
             programs: self.directory.as_ref().map(|directory| Mount::read(directory, FETCHED_PATH)),
             variables,
             notices,
         })
-    }
-
-    /// How a copy differs from today's Docker. It is only a notice: a refusal would stop files that have always built.
-    fn difference(&self, instruction: &Instruction, build: &DockerfileBuild<'_>) -> Option<&'static str> {
-        if !instruction.documents.is_empty() {
-            return (instruction.name != "RUN" && instruction.original.ends_with("\r\n"))
-                .then_some("the file gets Unix line endings, although Docker would keep those of Windows");
-        }
-
-        let flag = |name| instruction.flags.iter().find_map(|flag| flag.strip_prefix(name));
-        if flag("--chmod=")?.trim_start_matches('0') == "755" || self.major >= FULL_CHMOD_ENGINE {
-            return None;
-        }
-
-        let paths: Vec<&str> = words(&instruction.arguments).collect();
-        let (_destination, sources) = paths.split_last()?;
-        let may_copy_directory = flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source));
-        may_copy_directory
-            .then_some("if this creates a directory, only its content gets the mode: add `RUN chmod` for the directory")
     }
 
     /// Refuses the first flag that neither this engine nor the frontend has.
@@ -152,7 +134,7 @@ impl Engine {
         for (line, flag) in flags {
             let Some(newer) = NewerFlag::find(flag) else { continue };
             let frontend_has_flag = newer.is_in_frontend && frontend.is_some();
-            if self.major >= newer.since || frontend_has_flag {
+            if self.version >= newer.since || frontend_has_flag {
                 continue;
             }
 
@@ -161,36 +143,61 @@ impl Engine {
             } else {
                 String::new()
             };
-            let reason = format!("the builder of Docker {} lacks `{flag}`{cause}: {}", self.major, newer.alternative);
+            let NewerFlag { since, alternative, .. } = newer;
+            let reason = format!(
+                "`{flag}` needs Docker {since}, but the builder is Docker {}{cause}: {alternative}",
+                self.version
+            );
             return Err(Refusal { line, reason });
         }
         Ok(())
     }
 }
 
-/// The text that the built-in frontend can read, with the same line numbers, and the frontend that it named.
-fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String>) {
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+/// True if an instruction creates a file from a here-document whose lines end as on Windows.
+fn copies_windows_lines(instruction: &Instruction) -> bool {
+    !instruction.documents.is_empty() && instruction.name != "RUN" && instruction.original.ends_with("\r\n")
+}
+
+/// The file that the built-in frontend can read, with the same line numbers, and the frontend that it named.
+/// It works on bytes, because Docker accepts any encoding in commands and comments.
+fn normalize(dockerfile: &[u8], instructions: &[Instruction]) -> (Vec<u8>, Option<String>) {
+    let mut lines: Vec<Vec<u8>> = dockerfile
+        .split_inclusive(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n")).unwrap_or(line).to_vec())
+        .collect();
     for instruction in instructions.iter().filter(|instruction| !instruction.documents.is_empty()) {
         for line in lines.iter_mut().skip(instruction.line - 1).take(instruction.original.lines().count()) {
-            // Only newer frontends accept the space in `<< EOF`.
-            for word in instruction.documents.iter().map(|document| &document.word) {
-                let (operator, name) = word.split_once(' ').unwrap_or_default();
-                if operator.ends_with(['<', '-']) {
-                    *line = line.replace(word, &[operator, name.trim_start()].concat());
-                }
+            for document in &instruction.documents {
+                remove_space(line, &document.word);
             }
         }
     }
 
+    let text = decode_lossy(dockerfile);
     let directives: Vec<_> = text.lines().map_while(directive).collect();
     let syntax = directives.iter().find(|(key, _)| key == "syntax");
     // The built-in frontend stops reading directives at a comment, and at `check`.
     let kept_directives =
         ["escape", "check"].into_iter().flat_map(|wanted| directives.iter().filter(move |(key, _)| key == wanted));
-    let mut header = kept_directives.map(|(key, value)| format!("# {key}={value}"));
-    lines[..directives.len()].fill_with(|| header.next().unwrap_or_else(|| "#".to_owned()));
-    (lines.join("\n") + "\n", syntax.map(|(_, value)| (*value).to_owned()))
+    let mut header = kept_directives.map(|(key, value)| format!("# {key}={value}").into_bytes());
+    lines[..directives.len()].fill_with(|| header.next().unwrap_or_else(|| b"#".to_vec()));
+
+    let mut normalized = lines.join(&b'\n');
+    normalized.push(b'\n');
+    (normalized, syntax.map(|(_, value)| (*value).to_owned()))
+}
+
+/// Removes the space from a word such as `<< EOF` in a line. Only newer frontends accept it.
+fn remove_space(line: &mut Vec<u8>, word: &str) {
+    let Some((operator, name)) = word.split_once(' ') else { return };
+    if !operator.ends_with(['<', '-']) {
+        return;
+    }
+
+    if let Some(start) = line.windows(word.len()).position(|window| window == word.as_bytes()) {
+        line.drain(start + operator.len()..start + word.len() - name.trim_start().len());
+    }
 }
 
 /// The key and the value of a line such as `# syntax=docker/dockerfile:1`.
@@ -262,7 +269,7 @@ mod tests {
         let refused_lines = |instruction: &str| {
             let instructions = parse(&format!("FROM base\n\n{instruction} a b"));
             [(26, None), (26, Some(FRONTEND)), (29, None)].map(|(major, frontend)| {
-                let engine = Engine { major, directory: None };
+                let engine = Engine { version: EngineVersion::new(major, 0), directory: None };
                 engine.check(&instructions, frontend).err().map(|refusal| refusal.line)
             })
         };
@@ -270,7 +277,9 @@ mod tests {
         for instruction in ["COPY --exclude=*.md", "copy --parents", "RUN --mount=type=secret,env=A"] {
             assert_eq!(refused_lines(instruction), [Some(3), None, None], "{instruction}");
         }
-        assert_eq!(refused_lines("ONBUILD COPY --chmod=+x"), [Some(3), Some(3), None]);
+        for instruction in ["ONBUILD COPY --chmod=+x", "ADD --chmod=750", "COPY --chmod=$MODE"] {
+            assert_eq!(refused_lines(instruction), [Some(3), Some(3), None], "{instruction}");
+        }
         assert_eq!(refused_lines("COPY --chmod=\"0755\" --link"), [None; 3]);
         assert_eq!(refused_lines("RUN tar --exclude=x"), [None; 3]);
     }
@@ -280,11 +289,20 @@ mod tests {
         let text =
             "# SYNTAX = docker/dockerfile:1\r\n#check=skip=all\n#escape=`\nFROM a\nRUN cat << 'E F'\r\n<< 'E F'\nE F";
 
-        let (normalized, frontend) = normalize(text, &parse(text));
+        let (normalized, frontend) = normalize(text.as_bytes(), &parse(text));
 
-        assert_eq!(normalized, "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n");
+        assert_eq!(normalized, b"# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n");
         assert!(is_standard(&frontend.unwrap()) && !is_standard("acme/dockerfile:1"));
-        assert_eq!(normalize("# comment\n# syntax=late\n", &[]).1, None);
+        assert_eq!(normalize(b"# comment\n# syntax=late\n", &[]).1, None);
+    }
+
+    #[test]
+    fn bytes_of_another_encoding_reach_the_builder_unchanged() {
+        let dockerfile = b"FROM a\nRUN echo \xfc; cat << END\n\xdf\nEND\n";
+
+        let (normalized, _) = normalize(dockerfile, &parse(&decode_lossy(dockerfile)));
+
+        assert_eq!(normalized, b"FROM a\nRUN echo \xfc; cat <<END\n\xdf\nEND\n");
     }
 
     #[test]

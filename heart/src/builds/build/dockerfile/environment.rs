@@ -1,4 +1,4 @@
-//! The variables of a builder's script. The application's variables get a prefix, so that `PATH` and the like do not
+//! The variables of the builder's script. The application's variables get a prefix, so that `PATH` and the like do not
 //! affect the builder.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use common::application::image::dockerfile::{parse, words};
 use common::application::image::{DOCKER_HUB, REGISTRY_PREFIX};
+use common::text::decode_lossy;
 use serde_json::json;
 
 use super::{DockerfileBuild, Recipe, Variables};
@@ -17,14 +18,14 @@ use crate::process::shim::Secrets;
 const DOCKER_HUB_LOGIN: &str = "https://index.docker.io/v1/";
 
 /// The values that a Dockerfile can use.
-pub(super) struct BuildValues {
-    pub(super) arguments: Variables,
+struct BuildValues {
+    arguments: Variables,
     secrets: Variables,
 }
 
 impl DockerfileBuild<'_> {
     /// Divides the manifest's arguments and the application's variables into build arguments and secrets.
-    pub(super) fn values(&self) -> BuildValues {
+    fn values(&self) -> BuildValues {
         let (arguments, secrets): (Variables, Variables) = self
             .arguments
             .iter()
@@ -91,7 +92,7 @@ pub(super) fn proxy_key(variable: &str) -> Option<String> {
 
 /// Notices about secrets that an `ARG` names. They are never build arguments, which the image would record.
 fn withheld_secrets(recipe: &Recipe, secrets: &Variables) -> BTreeSet<String> {
-    let instructions = recipe.files.get("Dockerfile").map(|text| parse(text)).unwrap_or_default();
+    let instructions = parse(&decode_lossy(&recipe.dockerfile));
     instructions
         .iter()
         .filter(|instruction| instruction.name == "ARG")

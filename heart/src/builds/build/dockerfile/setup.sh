@@ -1,8 +1,8 @@
-# The first part of each builder's script, which makes /tmp/image as root of the sandbox's user namespace.
+# Prepares the sandbox for buildkit.sh, which makes /tmp/image as root of the sandbox's user namespace.
 # Arguments: CONTEXT FILE TARGET. The agent has put the text to build into /run/paasmaker/dockerfile.
 printf %s "$PM_NOTICES"
 
-# Builders write to /var and /run. Both are now in memory, so logins and secrets never reach a disk.
+# The builder writes to /var and /run. Both are now in memory, so logins and secrets never reach a disk.
 writable_copy() {
     local entry
     for entry in "$1"/*; do

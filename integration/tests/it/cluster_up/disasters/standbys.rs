@@ -90,6 +90,9 @@ async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
 async fn start(rows: &[Row]) -> Result<(NamespaceCluster, Vec<Counter>)> {
     require(&[need::BUSYBOX, need::SQLITE]);
     let cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
+    if rows.contains(&Row::Image) {
+        crate::images::buildkit::preload_three(&cluster).await?;
+    }
     let computer = computer_of(&cluster)?;
     computer.run("pm node drain 1").await?;
 
@@ -253,7 +256,7 @@ mod soak {
 
     #[tokio::test]
     async fn every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
-        require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
+        require(&[need::POSTGRES, need::MARIADB, need::REDIS]);
         let rows = [Row::Sqlite, Row::Files, Row::Image, Row::Mariadb, Row::Redis];
         let events = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk]
             .into_iter()

@@ -238,8 +238,6 @@ def apply_layer(tree: dict[str, Inode], layer: bytes) -> None:
 def describe(image: Image) -> dict[str, str]:
     """Describes the configuration and files of an image, without times or the links to BusyBox."""
     config = json.loads(image.config)["config"]
-    if labels := config.get("Labels"):
-        labels.pop("io.buildah.version", None)
     description = {
         key: json.dumps(value, sort_keys=True) for key, value in config.items() if value and key not in IGNORED_CONFIG
     }
