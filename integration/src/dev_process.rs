@@ -99,8 +99,16 @@ impl DevProcess {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_with_data_of(released: Released, options: DevOptions) -> Result<Self> {
+        Self::start_with_archive(released, "dev", options).await
+    }
+
+    /// Like [`start_with_data_of`](Self::start_with_data_of), with another archive of the release that has `data`.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_with_archive(released: Released, archive: &str, options: DevOptions) -> Result<Self> {
         let mut process = Self::new(options)?;
-        released.data("dev", process.directory())?;
+        released.data(archive, process.directory())?;
         process.spawn()?;
         process.ready().await?;
         Ok(process)

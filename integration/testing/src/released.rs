@@ -46,7 +46,8 @@ impl Released {
         fs::read_to_string(self.file(name))
     }
 
-    /// Unpacks the version's program into a directory, which needs [`need::RELEASED_PROGRAMS`].
+    /// Unpacks the version's program into a directory, which needs [`need::RELEASED_PROGRAMS`]. Only the newest
+    /// release has one.
     ///
     /// # Errors
     /// If it cannot be unpacked.
@@ -58,7 +59,7 @@ impl Released {
         Ok(program)
     }
 
-    /// Unpacks a data directory (`dev`, `agent`) as `data` into a directory.
+    /// Unpacks one of the version's archives, such as `dev` or `bucket`, into a directory.
     ///
     /// # Errors
     /// If it cannot be unpacked.

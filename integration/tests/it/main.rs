@@ -107,6 +107,8 @@ mod readme;
 #[cfg(test)]
 mod rehearsals;
 #[cfg(test)]
+mod released_backups;
+#[cfg(test)]
 mod releases;
 #[cfg(test)]
 mod repositories;

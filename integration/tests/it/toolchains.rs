@@ -107,16 +107,16 @@ async fn database_of_the_node_moves_to_a_toolchain() -> Result<()> {
 }
 
 #[tokio::test]
-async fn toolchain_and_built_image_of_the_fifth_release_survive_the_upgrade() -> Result<()> {
-    require(&[need::RELEASED_PROGRAMS, need::BUILDAH, need::BUSYBOX, need::NFTABLES]);
+async fn toolchain_of_the_last_release_survives_the_upgrade() -> Result<()> {
+    require(&[need::RELEASED_PROGRAMS]);
     let programs = tempfile::tempdir()?;
-    let mut bench = Workbench::start_with(Some(Released::FIFTH.program(programs.path())?)).await?;
-    bench.run("deploy_toolchain_and_dockerfile").await?;
+    let mut bench = Workbench::start_with(Some(Released::SEVENTH.program(programs.path())?)).await?;
+    bench.run("deploy_with_toolchain").await?;
     bench.mirror.stop().await?;
 
     bench.dev.upgrade().await?;
 
-    bench.run("both_restart_build_and_roll_back").await?;
+    bench.run("toolchain_restarts_builds_and_rolls_back").await?;
     bench.dev.mark_passed();
     Ok(())
 }

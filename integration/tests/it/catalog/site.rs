@@ -39,7 +39,7 @@ impl Site<'_> {
     }
 
     /// The working directory of the command lines.
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         match self {
             Self::Dev(dev) => dev.directory(),
             Self::Server(servers) => servers.directory(),
@@ -54,7 +54,7 @@ impl Site<'_> {
     }
 
     /// The address at which its node reaches the test.
-    pub(super) fn own_address(&self) -> Ipv4Addr {
+    pub(crate) fn own_address(&self) -> Ipv4Addr {
         match self {
             Self::Dev(_) => Ipv4Addr::LOCALHOST,
             Self::Server(servers) => servers.network.observer(),

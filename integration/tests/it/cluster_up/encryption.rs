@@ -1,22 +1,20 @@
 //! An encrypted bucket hides everything, and the saved lines or `age` bring it back.
 
-use std::fs;
-
 use anyhow::Result;
 use integration::Released;
 use testing::{need, require};
 
 use super::servers::{Servers, System};
-use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+use crate::catalog::site::Site;
+use crate::databases::bucket::{ACCESS_KEY, SECRET};
+use crate::released_backups::{run_steps, serve_buckets};
 
-/// Serves an empty bucket, and returns the variables of `encryption.sh`.
+/// Serves the bucket, and returns the variables of `encryption.sh`.
 async fn prepare(servers: &Servers) -> Result<String> {
-    let buckets = servers.directory().join("buckets");
-    fs::create_dir_all(buckets.join("backups"))?;
-    let bucket = serve_at(&buckets, servers.network.observer()).await?;
+    let endpoint = serve_buckets(&Site::Server(servers)).await?;
 
     let repository = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    Ok(format!("repository={repository} endpoint=http://{bucket} key={ACCESS_KEY} secret=\"{SECRET}\""))
+    Ok(format!("repository={repository} endpoint={endpoint} key={ACCESS_KEY} secret=\"{SECRET}\""))
 }
 
 #[tokio::test]
@@ -37,15 +35,17 @@ async fn encrypted_bucket_hides_everything_and_survives_a_new_passphrase() -> Re
 
 #[tokio::test]
 async fn lines_of_the_sixth_release_restore_a_bucket_that_was_encrypted_later() -> Result<()> {
-    require(&[need::POSTGRES, need::ZSTD, need::RELEASED_PROGRAMS]);
+    require(&[need::POSTGRES, need::ZSTD]);
     let servers = Servers::boot_with(2, System::WithPrograms).await?;
-    let released = Released::SIXTH.program(servers.directory())?;
-    let variables = format!("{} released={}", prepare(&servers).await?, released.display());
+    let site = Site::Server(&servers);
+    Released::SIXTH.data("bucket", servers.directory())?;
+    let variables = prepare(&servers).await?;
+    run_steps(&site, &format!("{variables}; restore_lines")).await?;
 
-    let steps = "released_version_fills_the_bucket encryption_is_turned_on_as_advised day_passes \
-                 only_old_objects_have_markers released_version_refuses_the_bucket";
+    let steps = "write_project encryption_is_turned_on_as_advised day_passes only_old_objects_have_markers";
     servers.run_steps("encryption.sh", &variables, steps).await?;
     servers.network.cut_power(&[1])?;
 
-    servers.run_steps("encryption.sh", &variables, "lines_restore_everything old_backup_is_restored").await
+    servers.run_steps("encryption.sh", &variables, "lines_restore_everything").await?;
+    run_steps(&site, "early_backups_come_back").await
 }

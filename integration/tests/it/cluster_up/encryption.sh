@@ -33,7 +33,7 @@ eventually() {
     done
 }
 
-shop_is_deployed() {
+write_project() {
     mkdir -p shop/site
     cat >shop/manifest.yml <<'END'
 manifest: {format: 1}
@@ -45,6 +45,10 @@ services:
   - {name: db, plugin: paasmaker.service.postgres}
   - {name: files, plugin: paasmaker.service.filesystem}
 END
+}
+
+shop_is_deployed() {
+    write_project
     write_markers early
 }
 
@@ -144,17 +148,8 @@ lines_restore_everything() {
     file_text | grep marker-file-late
 }
 
-released_version_fills_the_bucket() {
-    pm() { "$released" "$@"; }
-    pm up --minimal one
-    shop_is_deployed
-    bucket_is_chosen
-    back_up_files >old-number
-}
-
 # The new passphrase is not the passphrase of the saved lines.
 encryption_is_turned_on_as_advised() {
-    pm cluster upgrade
     eventually is_advised 'code and data. `pm cluster backup --encrypt` turns'
     pm cluster backup --encrypt <<<'another passphrase'
     is_advised 'stay readable in the bucket until about'
@@ -169,15 +164,4 @@ only_old_objects_have_markers() {
     marked_objects early | grep -v '\.age$'
     marked_objects late | tee marked
     [ ! -s marked ]
-}
-
-# It cannot see the encrypted backups, and must not take an earlier one.
-released_version_refuses_the_bucket() {
-    if "$released" cluster backup --check lines >out 2>&1; then false; fi
-    grep 'use a newer pm' out
-}
-
-old_backup_is_restored() {
-    pm service restore shop files --backup "$(cat old-number)" --yes
-    [ "$(file_text)" = marker-file-early ]
 }

@@ -7,12 +7,16 @@ use integration::{DevOptions, DevProcess, Released, eventually};
 use serde_json::Value;
 use testing::{need, require};
 
+use crate::catalog::site::Site;
+use crate::released_backups::run_steps;
 use crate::support::{body, http_client};
 
 /// 2027-01-02, in seconds of Unix time.
 const DAY_AFTER_FIFTH_RELEASE: i64 = 1_798_848_000;
 /// 2027-01-03.
 const DAY_AFTER_SIXTH_RELEASE: i64 = 1_798_934_400;
+/// 2027-01-05.
+const DAY_AFTER_SEVENTH_RELEASE: i64 = 1_799_107_200;
 
 /// The current releases of the applications that came after the first version, in the data of the fifth.
 const APPLICATIONS_OF_FIFTH: [(&str, u64); 5] =
@@ -82,12 +86,32 @@ async fn dev_data_from_the_sixth_pm_version_loads_and_keeps_working() -> Result<
     let dev = start_before(DAY_AFTER_SIXTH_RELEASE, Released::SIXTH).await?;
     let others = [&APPLICATIONS_OF_FIFTH[..], &[("broken", 0)]].concat();
     has_applications(&dev, 5, &others).await?;
-    has_command_cron_copy_and_failed_release(&dev).await?;
-    has_settings_services_and_users(&dev).await?;
-    has_rules_and_kept_files(&dev).await?;
-    has_definitions_and_backup_sets(&dev).await?;
-    has_protection(&dev).await?;
-    rolls_back(&dev, 4).await?;
+    has_data_of_the_sixth_release(&dev).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn dev_data_from_the_seventh_pm_version_loads_and_keeps_working() -> Result<()> {
+    let dev = start_before(DAY_AFTER_SEVENTH_RELEASE, Released::SEVENTH).await?;
+    let others = [&APPLICATIONS_OF_FIFTH[..], &[("broken", 0), ("atlas", 2)]].concat();
+    has_applications(&dev, 5, &others).await?;
+    has_server_settings_reader_and_parts(&dev).await?;
+    has_data_of_the_sixth_release(&dev).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn dev_data_that_went_through_all_upgrades_has_what_each_version_wrote() -> Result<()> {
+    require(&[need::ROOT, need::POSTGRES]);
+    let dev = DevProcess::start_with_archive(Released::SEVENTH, "upgraded", DevOptions::default()).await?;
+    has_applications(&dev, 2, &[("diary", 13), ("db.diary", 1), ("image", 1)]).await?;
+    wait_for_page_text(&dev, "diary", "page-7").await?;
+    assert_prints(&dev, "restart image", &[]).await?;
+    wait_for_page_text(&dev, "image", "built-5").await?;
+    run_steps(&Site::Dev(&dev), "diary_has_all_entries").await?;
+    rolls_back(&dev, 1).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -101,6 +125,37 @@ async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
     DevProcess::start_with_data_of(released, options).await
 }
 
+/// Checks the data that the seventh release has added.
+async fn has_server_settings_reader_and_parts(dev: &DevProcess) -> Result<()> {
+    wait_for_page_text(dev, "notes", "released").await?;
+    let setting = run_sql(dev, &["notes", "db"], "SHOW statement_timeout;\n").await?;
+    ensure!(setting.contains("45s"), "{setting}");
+    let rows = run_sql(dev, &["notes", "db", "--read-only"], "TABLE notes;\n").await?;
+    ensure!(rows.contains("released"), "{rows}");
+
+    wait_for_page_text(dev, "atlas", "second").await?;
+    assert_prints(dev, "rollback atlas", &[]).await?;
+    wait_for_page_text(dev, "atlas", "first").await?;
+    assert_eq!(dev.get(&DevProcess::host("atlas"), "/maps/1.txt").await?.text().len(), 400_000);
+    Ok(())
+}
+
+/// Checks everything in the data of the sixth release, except for its list of applications.
+async fn has_data_of_the_sixth_release(dev: &DevProcess) -> Result<()> {
+    has_command_cron_copy_and_failed_release(dev).await?;
+    has_settings_services_and_users(dev).await?;
+    has_rules_and_kept_files(dev).await?;
+    has_definitions_and_backup_sets(dev).await?;
+    has_protection(dev).await?;
+    rolls_back(dev, 4).await
+}
+
+/// Runs statements in `pm service shell` with these arguments, and returns their output.
+async fn run_sql(dev: &DevProcess, arguments: &[&str], statements: &str) -> Result<String> {
+    let shell = [&["service", "shell"], arguments].concat();
+    Ok(integration::PmOutput::with_input(&dev.config_home(), &shell, statements).await?.success()?.stdout)
+}
+
 /// Checks the data that the sixth release has added.
 async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()> {
     let runs = pm_json(dev, &["cron", "history", "wiki", "stamp"]).await?;
@@ -110,9 +165,8 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
     ensure!(!output.stdout.is_empty(), "{output:?}");
 
     wait_for_page_text(dev, "notes", "released").await?;
-    let shell = ["service", "shell", "notes", "check"];
-    let copy = integration::PmOutput::with_input(&dev.config_home(), &shell, "TABLE notes;\n").await?.success()?;
-    ensure!(copy.stdout.contains("released"), "{copy:?}");
+    let copy = run_sql(dev, &["notes", "check"], "TABLE notes;\n").await?;
+    ensure!(copy.contains("released"), "{copy}");
 
     assert_prints(dev, "why broken", &["MAIL_FROM"]).await?;
     assert_prints(dev, "run broken -- echo entered", &["entered"]).await
@@ -191,11 +245,9 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     let drop_database = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
     // The application cannot end the session of a backup, and an overdue backup begins at the start.
     eventually("the database is dropped", || async {
-        let home = dev.config_home();
-        let shell = ["service", "shell", "notes"];
-        let output = integration::PmOutput::with_input(&home, &shell, drop_database).await;
+        let output = run_sql(dev, &["notes"], drop_database).await;
         println!("{output:?}");
-        output.ok()?.stdout.contains("DROP DATABASE").then_some(())
+        output.ok()?.contains("DROP DATABASE").then_some(())
     })
     .await?;
 

@@ -1,11 +1,11 @@
 //! Checks that our build cache and our Gunicorn command do not change how an application behaves.
 
 use anyhow::Result;
-use integration::{DevProcess, PmOutput, Released, eventually};
+use integration::{DevProcess, eventually};
 use testing::{need, require};
 
 use super::{assert_has, write};
-use crate::support::{body, pm_line};
+use crate::support::body;
 
 /// Hands each request to a thread that the import has started. That thread would keep a plain import from exiting.
 const THREADED: &str = "import queue, threading
@@ -68,7 +68,7 @@ async fn postinstall_runs_once_in_each_build_also_with_cached_packages() -> Resu
 /// H4
 #[tokio::test]
 async fn gunicorn_workers_have_their_threads_and_a_broken_import_is_refused() -> Result<()> {
-    require(&[need::VENV, need::RELEASED_PROGRAMS]);
+    require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let project = write_threaded(&dev, THREADED)?;
     dev.pm(&["deploy", &project]).await?.success()?;
@@ -78,17 +78,6 @@ async fn gunicorn_workers_have_their_threads_and_a_broken_import_is_refused() ->
     write_threaded(&dev, &format!("import time; time.sleep(1); import stripe\n{THREADED}"))?;
     let refused = dev.pm(&["deploy", &project]).await?.failure()?;
     assert_has(&refused.stderr, &["No module named 'stripe'"]);
-    sends_its_mail(&dev).await?;
-
-    // The client of format 6 falls back by one generation only.
-    let old = Released::SIXTH.program(dev.directory())?;
-    write_threaded(&dev, THREADED)?;
-    let older = PmOutput::run_program(&old, &dev.config_home(), &["deploy", &project]).await?.success()?;
-    assert_has(&older.stderr, &["gunicorn --preload"]);
-    assert_has(&pm_line(&dev, "env list shop").await?.stdout, &["PAASMAKER_RULES"]);
-
-    pm_line(&dev, "env set shop PAASMAKER_PLAN=4").await?;
-    dev.pm(&["deploy", &project]).await?.success()?;
     sends_its_mail(&dev).await?;
     dev.mark_passed();
     Ok(())

@@ -65,30 +65,21 @@ everything_works_offline() {
     visit wiki | grep -E '^v22\.[2-9][0-9]\.'
 }
 
-deploy_toolchain_and_dockerfile() {
+deploy_with_toolchain() {
     node_project shop
     echo 22.11.0 >shop/.nvmrc
     pm deploy shop
-    mkdir site
-    cp /bin/busybox site
-    echo first >site/index.html
-    printf '%s\n' 'FROM scratch' 'COPY busybox /bin/' 'RUN ["/bin/busybox", "--install", "-s", "/bin"]' 'COPY index.html /' \
-        'VOLUME /state' 'EXPOSE 8080' 'CMD trap exit TERM; httpd -f -p 8080 -h / & wait' >site/Dockerfile
-    pm deploy site
-    pm run site -- sh -c 'echo stored >/state/note'
 }
 
-both_restart_build_and_roll_back() {
-    pages() { echo "$(visit shop) $(visit site) $(pm run site -- cat /state/note)"; }
-    until visit shop && visit site; do pause; done
-    for name in shop site; do pm restart $name; done
-    equal "$(pages)" 'v22.11.0 first stored'
+toolchain_restarts_builds_and_rolls_back() {
+    until visit shop; do pause; done
+    pm restart shop
+    equal "$(visit shop)" v22.11.0
     sed -i 's/process.version/& + "!"/' shop/main.js
-    echo second >site/index.html
-    for name in shop site; do pm deploy $name; done
-    equal "$(pages)" 'v22.11.0! second stored'
-    for name in shop site; do pm rollback $name --yes; done
-    equal "$(pages)" 'v22.11.0 first stored'
+    pm deploy shop
+    equal "$(visit shop)" 'v22.11.0!'
+    pm rollback shop --yes
+    equal "$(visit shop)" v22.11.0
 }
 
 python_manifest() {

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use integration::{DevOptions, DevProcess};
-use testing::{Released, need, require};
+use testing::{need, require};
 
 use super::run;
 use crate::catalog::site::Site;
@@ -42,27 +42,6 @@ async fn restore_without_a_unique_index_keeps_a_copy() -> Result<()> {
 #[tokio::test]
 async fn settings_of_the_role_are_swapped_with_the_data() -> Result<()> {
     check("replaced_data_keeps_the_settings_of_its_role").await
-}
-
-/// F2
-#[tokio::test]
-async fn backups_of_released_versions_get_their_rows_first() -> Result<()> {
-    require(&[need::POSTGRES, need::RELEASED_PROGRAMS]);
-    let programs = tempfile::tempdir()?;
-
-    // The first version made no backups.
-    for released in Released::ALL.into_iter().filter(|released| *released != Released::FIRST) {
-        let program = released.program(programs.path())?;
-        let with_program = format!("PM={}", program.display());
-        let mut dev = DevProcess::start_with(DevOptions { program: Some(program), ..DevOptions::default() }).await?;
-
-        run_steps(&dev, &format!("{with_program}; back_up_outdated_row")).await?;
-        dev.upgrade().await?;
-        run_steps(&dev, "outdated_row_comes_back").await?;
-
-        dev.mark_passed();
-    }
-    Ok(())
 }
 
 mod soak {

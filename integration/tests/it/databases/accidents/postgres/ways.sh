@@ -70,21 +70,6 @@ aged_database_comes_back() {
 }
 
 # A released `pm` runs this step, and the current one the next.
-back_up_outdated_row() {
-    options='' deploy
-    pm service shell postgres db <<'END'
-CREATE TABLE bookings (starts timestamptz CONSTRAINT upcoming CHECK (starts > now()));
-INSERT INTO bookings VALUES (now() + '1 millisecond');
-END
-    pm service backup postgres db
-    pm service shell postgres db <<<'DROP TABLE bookings;'
-}
-
-outdated_row_comes_back() {
-    pm service restore postgres db --backup 1 --yes 2>&1 | prints 'now NOT VALID.*upcoming' cat
-    prints '^1$' sql <<<'SELECT count(*) FROM bookings'
-}
-
 replaced_data_keeps_the_settings_of_its_role() {
     options='' deploy
     sql <<<"ALTER ROLE CURRENT_USER SET work_mem = '5MB'"
