@@ -34,7 +34,6 @@ use common::api::backups::BackupReport;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::ExportedData;
-use common::protocol::Feature;
 use futures_util::{StreamExt as _, stream};
 use host::bugs::contain;
 use pacemaker_core::State;
@@ -185,7 +184,7 @@ impl Duty for BackupRunner {
                 );
                 AttemptOutcome::RetryAfter(DELAY)
             }
-            Err(ServiceError::Incomplete(reason)) if self.supports(Feature::IncompleteRestores) => {
+            Err(ServiceError::Incomplete(reason)) => {
                 self.record_incomplete(due, reason).await;
                 AttemptOutcome::Done
             }
@@ -206,14 +205,8 @@ impl BackupRunner {
 
         let stored = outcome.as_ref().ok().and_then(Option::as_ref);
         let is_stored = stored.is_some();
-        let restored_size = match stored {
-            Some(stored) if self.supports(Feature::TemporaryBackups) => stored.restored_size,
-            _ => None,
-        };
-        let reading = match stored {
-            Some(stored) if self.supports(Feature::DataJobs) => stored.reading.clone(),
-            _ => None,
-        };
+        let restored_size = stored.and_then(|stored| stored.restored_size);
+        let reading = stored.and_then(|stored| stored.reading.clone());
 
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
@@ -225,16 +218,6 @@ impl BackupRunner {
             self.trim_nightly(due).await;
         }
         host::spawn(contain(self.clone().sweep()));
-    }
-
-    fn supports(&self, feature: Feature) -> bool {
-        self.context.read(State::protocol).supports(feature)
-    }
-
-    /// False while a heart with an earlier protocol version might get a task.
-    async fn hearts_support(&self, feature: Feature) -> bool {
-        let reports = self.leader.local_reports().await;
-        reports.is_ok_and(|reports| reports.hearts.values().all(|heart| heart.report.protocol.supports(feature)))
     }
 
     /// Adds a line to the log of an order's job. For an undelete, a preview or a publication, users follow the job of
@@ -312,9 +295,6 @@ impl BackupRunner {
         warnings.extend(export.warning);
         for warning in &warnings {
             self.log(due, &format!("warning: {}", warning.message)).await;
-        }
-        if !self.supports(Feature::BackupWarnings) {
-            warnings.clear();
         }
 
         stored.restored_size = size.or(stored.restored_size);

@@ -17,7 +17,7 @@ use pacemaker_views::releases::overrides;
 use tokio::time::Instant;
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::http::{Api, check_new_paths, hidden_files, search_data};
+use crate::http::{Api, check_space, hidden_files, search_data};
 use crate::services;
 
 /// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
@@ -100,7 +100,7 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
             )
         });
         if let Some(command) = created {
-            check_new_paths(api, Some(id), &command.paths).await.map_err(|failure| failure.detail().to_owned())?;
+            check_space(api, id).await.map_err(|failure| failure.detail().to_owned())?;
             return Ok(Some(command));
         }
 

@@ -82,7 +82,7 @@ mod why;
 mod workspaces;
 mod written_files;
 
-pub(crate) use self::keep::{check_new_paths, hidden_files, search_data};
+pub(crate) use self::keep::{check_space, hidden_files, search_data};
 pub(crate) use self::log_search::masked_requests;
 
 use std::any::Any;

@@ -40,7 +40,6 @@ use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
 use common::manifest::service::runs_in_image;
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
-use common::protocol::ProtocolVersion;
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
@@ -217,8 +216,8 @@ trait Provider: Sync {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only the sessions of PostgreSQL and MySQL can be ended"))
     }
 
-    /// Reads what the provider copies of the live data, in a form that pacemakers of this protocol version can import.
-    async fn export(&self, _: ServiceRequest, _: ProtocolVersion) -> io::Result<Export> {
+    /// Reads what the provider copies of the live data.
+    async fn export(&self, _: ServiceRequest) -> io::Result<Export> {
         Ok(Export { content: stream::empty().boxed(), warning: None })
     }
 

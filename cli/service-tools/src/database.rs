@@ -72,7 +72,6 @@ impl Database {
             | ClientTask::Discard
             | ClientTask::List
             | ClientTask::Read
-            | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send
             | ClientTask::Receive
@@ -102,7 +101,6 @@ impl Database {
             | ClientTask::Discard
             | ClientTask::List
             | ClientTask::Read
-            | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send
             | ClientTask::Receive

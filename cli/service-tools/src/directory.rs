@@ -46,13 +46,6 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::Export, ..) => export::export(path),
         (ClientTask::Backup, ..) => export::back_up(path, selector.tolerate),
         (ClientTask::Import, ..) => import(path),
-        (ClientTask::Restore, _, Some(number)) => {
-            let files = open(path)?;
-            files.restore(number, unpack)?;
-            print_size(&files, number)
-        }
-        // Pacemakers of earlier releases do not keep the replaced files.
-        (ClientTask::Restore, _, None) => open(path)?.replace(unpack),
         (ClientTask::Load, _, Some(number)) => open(path)?.load(number, unpack),
         (ClientTask::Test, ..) => open(path)?.with_scratch(|scratch| {
             unpack(scratch)?;

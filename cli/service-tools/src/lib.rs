@@ -56,9 +56,7 @@ pub enum ClientTask {
     Swap,
     /// Delete kept data.
     Discard,
-    /// Write all directories of the application, for a node that has no `receive` yet.
-    Pack,
-    /// Replace them with those from standard input.
+    /// Replace all directories of the application with the archive from standard input.
     Unpack,
     /// Write all directories while the application runs, and their last changes when standard input ends.
     Send,
@@ -85,13 +83,7 @@ impl ClientTask {
     const fn is_on_all_directories(self) -> bool {
         matches!(
             self,
-            Self::Pack
-                | Self::Unpack
-                | Self::Send
-                | Self::Receive
-                | Self::SendRound
-                | Self::ReceiveRound
-                | Self::TakeOver
+            Self::Unpack | Self::Send | Self::Receive | Self::SendRound | Self::ReceiveRound | Self::TakeOver
         )
     }
 }

@@ -18,7 +18,6 @@ use super::image_path::absolute_path;
 use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
-use crate::protocol::Feature;
 use crate::suggestions::{PLAN, SECOND_PLAN, THIRD_PLAN};
 use crate::time::Timestamp;
 
@@ -43,7 +42,7 @@ pub const HIDDEN_FILES: &str = "/v1/heart/hidden-files";
 /// The route of a heart that takes an instance's ID, and returns the paths that would keep its databases and keys.
 pub const DATA_PATHS: &str = "/v1/heart/data-paths";
 
-/// The ending of a stored path that is a file although its name has no extension. Older programs ignore it.
+/// The ending of a stored path that is a file although its name has no extension.  
 const FILE_MARK: &str = "/.";
 
 /// The most kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
@@ -182,6 +181,11 @@ impl KeptPath {
         Self(format!("{}{mark}", self.path().display()))
     }
 
+    /// True for a file whose name alone would make it a directory.
+    pub fn is_marked_as_file(&self) -> bool {
+        self.0.ends_with(FILE_MARK)
+    }
+
     /// True for a path in an image.
     pub fn is_in_image(&self) -> bool {
         self.0.starts_with('/')
@@ -190,19 +194,6 @@ impl KeptPath {
     /// True for a file with the name of an SQLite database.
     pub fn is_database(&self) -> bool {
         SQLITE_EXTENSIONS.iter().any(|ending| self.0.ends_with(ending))
-    }
-
-    /// The feature that a cluster needs to keep it.
-    pub fn feature(&self) -> Feature {
-        if self.0.ends_with(FILE_MARK) {
-            Feature::FoundData
-        } else if !self.is_in_image() {
-            Feature::KeptPaths
-        } else if self.is_directory() {
-            Feature::KeptImagePaths
-        } else {
-            Feature::KeptImageFiles
-        }
     }
 
     /// The path from the top of the package or image.

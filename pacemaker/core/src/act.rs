@@ -1,7 +1,6 @@
 //! Applying the leader's plan, action by action.
 
 use common::id::Generation;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
@@ -27,10 +26,6 @@ pub struct Act {
 }
 
 impl LogCommand for Act {
-    fn needs(&self) -> Option<Feature> {
-        Feature::newest(self.actions.iter().map(Action::needs))
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

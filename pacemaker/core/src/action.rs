@@ -9,7 +9,6 @@ use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, JobId,
 use common::instance::{Failure, InstanceGoal};
 use common::job::StepName;
 use common::node::Role;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
@@ -174,24 +173,4 @@ pub enum Action {
         /// Fence: the end of the watch window.
         until: Timestamp,
     },
-}
-
-impl Action {
-    pub(crate) fn needs(&self) -> Option<Feature> {
-        if let Self::AutoRollback { .. } = self {
-            return Some(Feature::AutomaticRollbacks);
-        }
-        if let Self::PinTools { .. } = self {
-            return Some(Feature::Toolchains);
-        }
-
-        let Self::Observe { seen, .. } = self else {
-            return None;
-        };
-        if seen.is_overloaded {
-            return Some(Feature::Overload);
-        }
-        let has_readiness = seen.unreachable.is_some() || seen.unready.is_some();
-        has_readiness.then_some(Feature::Readiness)
-    }
 }

@@ -9,7 +9,7 @@ pub mod once;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, DynLogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::state::State;
 
 pub use crate::nodes::join::JoinTokenRecord;
@@ -30,7 +30,7 @@ macro_rules! commands {
 
         impl Command {
             /// The rules of the command.
-            pub(crate) fn rules(&self) -> &dyn DynLogCommand {
+            pub(crate) fn rules(&self) -> &dyn LogCommand {
                 match self {
                     $($(Self::$name(command) => command,)+)+
                 }
@@ -184,7 +184,7 @@ commands! {
 }
 
 impl Command {
-    /// The newest protocol feature that the command uses. None if every program supports all of it.
+    /// The feature that the command uses. None if the last release understands all of it.
     pub fn needs(&self) -> Option<Feature> {
         self.rules().needs()
     }

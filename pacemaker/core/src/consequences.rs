@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, Generation};
-use common::protocol::Feature;
 use common::routing_table::Route;
 
 use crate::data::restores::switching;
@@ -17,6 +16,7 @@ use crate::job_steps::transfer::advance_transfers;
 use crate::network::peers::renew_peers;
 use crate::procedures::advance_procedures;
 use crate::protection::points::expire_points;
+use crate::replay::ReplayRule;
 use crate::routes::table::routes_of;
 use crate::transition::Transition;
 
@@ -28,7 +28,7 @@ pub(crate) fn finish(mut change: Transition<'_>) {
         job_steps::settle(&mut change, application);
         switching::end_resuming(&mut change, application);
         // A copy of data ends when the application has resumed.
-        if change.state.supports(Feature::DataJobs) {
+        if change.state.follows(ReplayRule::DataJobs) {
             job_steps::settle(&mut change, application);
         }
     }

@@ -9,7 +9,6 @@ use common::api::applications::{Observation, Seeds};
 use common::digest::Digest;
 use common::id::{ApplicationName, JobId, WorkspaceStub};
 use common::job::StepName;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::write::{settings_of, with_definition};
@@ -52,12 +51,6 @@ pub struct Deployment {
 }
 
 impl LogCommand for Deployment {
-    fn needs(&self) -> Option<Feature> {
-        let observing = self.observation.is_some().then_some(Feature::FirstStarts);
-        let rehearsing = self.rehearsal.is_some().then_some(Feature::Rehearsals);
-        Feature::newest([Some(Feature::Deployments), self.release.needs(), observing, rehearsing])
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut message = self.release.audit(state)?;
         if let Some(wanted) = self.changed_definition() {
@@ -120,7 +113,7 @@ fn stop_after_build(change: &mut Transition<'_>, job: JobId) {
 
 impl Deployment {
     /// The new definition with the old code; none if that is the old definition.
-    pub fn changed_definition(&self) -> Option<Definition> {
+    fn changed_definition(&self) -> Option<Definition> {
         let wanted = Definition { code: self.before.code.clone(), ..(*self.wanted).clone() };
         (wanted != *self.before).then_some(wanted)
     }

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{ApplicationId, Generation, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use common::job::{JobKind, JobState};
-use common::protocol::Feature;
 use common::routing_table::Route;
 
 use crate::data::backups::buckets;
@@ -18,6 +17,7 @@ use crate::packages::stored::referenced_packages;
 use crate::records::applications::Application;
 use crate::records::instances::{Exposure, Instance};
 use crate::records::nodes::NodeSummary;
+use crate::replay::ReplayRule;
 use crate::routes::claims::claims_of;
 use crate::routes::table::routes_of;
 use crate::state::State;
@@ -67,7 +67,7 @@ fn link_violations(state: &State) -> Vec<String> {
 
     for (number, key) in buckets::needed_objects(state) {
         let recorded = state.buckets.objects.get(&number);
-        if state.supports(Feature::BucketObjects) && !recorded.is_some_and(|keys| keys.contains(key)) {
+        if state.follows(ReplayRule::BucketObjects) && !recorded.is_some_and(|keys| keys.contains(key)) {
             violations.push(format!("backup {key} of bucket {number} is not recorded"));
         }
     }

@@ -11,7 +11,6 @@ use common::assignment::with_provider;
 use common::id::{ApplicationId, InstanceId, NodeId};
 use common::instance::InstanceGoal;
 use common::manifest::service::directory_credentials;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -22,6 +21,7 @@ use crate::lookups::losses;
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::services::renewal::begin_renewal;
 use crate::services::service_credentials;
 use crate::state::State;
@@ -48,16 +48,6 @@ pub struct KeepPaths {
 }
 
 impl LogCommand for KeepPaths {
-    fn needs(&self) -> Option<Feature> {
-        let field_needs = [
-            Some(Feature::KeptPaths),
-            self.from.is_some().then_some(Feature::FoundData),
-            self.node.is_some().then_some(Feature::KeptPathNode),
-            (!self.instead_of.is_empty()).then_some(Feature::ReplacedPaths),
-        ];
-        Feature::newest(field_needs.into_iter().chain(self.paths.iter().map(|path| Some(path.feature()))))
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.remove { "stopped" } else { "began" };
         let text = format!("{verb} keeping {}", self.describe());
@@ -188,7 +178,7 @@ pub(crate) fn add_kept_paths(version: &mut Version, paths: &[KeptPath]) -> bool 
 pub fn cost_of_keeping(state: &State, id: ApplicationId) -> Option<String> {
     let spec = &state.versions_of(id).next_back()?.spec;
     let argument = state.application_argument(id);
-    let offer = if !state.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
+    let offer = if !state.follows(ReplayRule::Overlap) || spec.overlaps_on_uploads() {
         String::new()
     } else if spec.starts_at_handover() {
         format!("; if the files contain no database, `pm set {argument} exclusive=false` avoids the wait")

@@ -1,8 +1,8 @@
 //! The replicated state, and everything that [`State::apply`] reaches.
 //!
 //! Every pacemaker must derive the same bytes from the same log, also from the log of an older version. So a change to
-//! a rule or to a stored sentence needs a new protocol feature. Code that only reads the state belongs in the crate
-//! `pacemaker-views`, where it may change freely.
+//! a rule or to a stored sentence needs a new protocol feature, and `replay` lists the rules that released versions
+//! have added. Code that only reads the state belongs in the crate `pacemaker-views`, where it may change freely.
 //!
 //! From the bottom: [`records`] is the data, which [`State`] contains, and [`lookups`] answers the questions that
 //! several subjects share. Each subject has a folder with its commands and rules. [`job_steps`] and [`procedures`]
@@ -45,6 +45,7 @@ pub mod protection;
 pub mod records;
 pub mod recovery;
 pub mod releases;
+mod replay;
 pub mod repositories;
 pub mod routes;
 pub mod scaling;

@@ -1,4 +1,4 @@
-//! The rules of a command, next to its struct: what older programs do not know in it, its sentence in the audit log,
+//! The rules of a command, next to its struct: what the last release does not know in it, its sentence in the audit log,
 //! and what it does.
 
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
@@ -12,16 +12,12 @@ use crate::transition::Transition;
 
 /// A command that can be in the log. [`Command`](crate::command::Command) lists them all.
 pub(crate) trait LogCommand {
-    /// The protocol feature that the command always uses. None if every program supports the command.
+    /// The feature that the command uses. None if the last release understands the whole command.
     ///
-    /// If the feature depends on its fields, implement [`needs`](Self::needs) instead. With neither, the build fails.
-    const NEEDS: Option<Feature> = panic!("a command must define `NEEDS` or `needs`");
-
-    /// The newest protocol feature that the command uses. None if every program supports the whole command.
-    ///
-    /// A field that came with a protocol version is `None`, empty or false if it was not given.
+    /// A new command always needs its feature. A new field needs it only if the field is given, and is left out of the
+    /// encoding otherwise.
     fn needs(&self) -> Option<Feature> {
-        Self::NEEDS
+        None
     }
 
     /// Describes the command for the audit log, without secrets. None only if the cluster proposes it by itself.
@@ -31,27 +27,6 @@ pub(crate) trait LogCommand {
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
-}
-
-/// A `LogCommand` as a trait object, which cannot have constants.
-pub(crate) trait DynLogCommand {
-    fn needs(&self) -> Option<Feature>;
-    fn audit(&self, state: &State) -> Option<AuditMessage>;
-    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
-}
-
-impl<T: LogCommand> DynLogCommand for T {
-    fn needs(&self) -> Option<Feature> {
-        LogCommand::needs(self)
-    }
-
-    fn audit(&self, state: &State) -> Option<AuditMessage> {
-        LogCommand::audit(self, state)
-    }
-
-    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        LogCommand::apply(self, change)
-    }
 }
 
 /// The sentence about a command in the audit log.

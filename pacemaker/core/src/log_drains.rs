@@ -1,7 +1,6 @@
 //! Adding and removing log drains. Hearts do the sending.
 
 use common::id::{ApplicationId, InstanceId, LogDrainId};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
@@ -25,8 +24,6 @@ pub struct AddLogDrain {
 }
 
 impl LogCommand for AddLogDrain {
-    const NEEDS: Option<Feature> = Some(Feature::LogDrains);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("added a log drain to {}", self.receiver);
         Some(AuditMessage::application(self.application, text))
@@ -69,8 +66,6 @@ impl RemoveLogDrain {
 }
 
 impl LogCommand for RemoveLogDrain {
-    const NEEDS: Option<Feature> = Some(Feature::LogDrains);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("removed the log drain to {}", self.find(state)?.receiver);
         Some(AuditMessage::application(self.application, text))

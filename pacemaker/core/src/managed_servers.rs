@@ -21,7 +21,6 @@ use common::id::{
 use common::job::{JobKind, StepName};
 use common::manifest::runtime::LATEST;
 use common::manifest::service::{FILESYSTEM, Server, server};
-use common::protocol::Feature;
 use common::settings::VariableName;
 use common::time::Span;
 use common::toolchain::ToolSpec;
@@ -41,6 +40,7 @@ use crate::records::services::ServiceReference;
 use crate::records::settings::{Sealed, Value};
 use crate::releases::add::add_version;
 use crate::releases::deploy::Deploy;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -77,14 +77,6 @@ pub struct MakeServer {
 }
 
 impl LogCommand for MakeServer {
-    fn needs(&self) -> Option<Feature> {
-        Some(match (&self.tool, &self.image) {
-            (Some(_), _) => Feature::Toolchains,
-            (None, Some(_)) => Feature::MongoDb,
-            (None, None) => Feature::Services,
-        })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -92,6 +84,11 @@ impl LogCommand for MakeServer {
     /// Repeating the command changes nothing, unless the server could not be started.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
+        // A leader could write this into the log before the protocol version had such servers.
+        if self.image.is_some() && self.tool.is_none() && !state.follows(ReplayRule::MongoDb) {
+            return Err(RejectionCode::ProtocolNotActive.with("the cluster does not support servers in images yet"));
+        }
+
         let owner = state.find_application(self.application)?;
         let existing = state.server_of(self.application, &self.service);
         if existing.is_some_and(|existing| existing.job.is_some() || existing.current.is_some()) {

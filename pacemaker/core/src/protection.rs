@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 
 use common::api::protection::ReturnPoint;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
@@ -28,6 +27,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::protection::Protection;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -48,8 +48,6 @@ pub struct SetApprovers {
 }
 
 impl LogCommand for Protect {
-    const NEEDS: Option<Feature> = Some(Feature::Protection);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.approvers {
             Some(_) => "protected it",
@@ -80,7 +78,7 @@ impl LogCommand for Protect {
         }
 
         let uncovered = plan::services_without_backups(state, state.find_application(self.application)?);
-        let accepted = state.supports(Feature::WholePoints).then_some(uncovered);
+        let accepted = state.follows(ReplayRule::WholePoints).then_some(uncovered);
         if let Some(application) = change.application(self.application) {
             let mut protection = application
                 .protection
@@ -99,8 +97,6 @@ impl LogCommand for Protect {
 }
 
 impl LogCommand for SetApprovers {
-    const NEEDS: Option<Feature> = Some(Feature::Protection);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let names: Vec<&str> = self.approvers.iter().map(UserName::as_str).collect();
         let text = format!("made {} the approvers", names.join(", "));

@@ -9,7 +9,6 @@ pub mod auto_rollback;
 pub mod change;
 pub mod crashes;
 pub mod deploy;
-mod features;
 mod quantities;
 pub mod required;
 pub mod restart;

@@ -19,7 +19,6 @@ use common::application::{PARAMETERS, ServiceSpec};
 use common::assignment::{ServiceCredentials, directory_name};
 use common::id::{JobId, ServiceName};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::final_backups::{inherit_final_backups, keep_final_backups};
@@ -40,8 +39,6 @@ pub struct RecordServices {
 }
 
 impl LogCommand for RecordServices {
-    const NEEDS: Option<Feature> = Some(Feature::Services);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -43,6 +43,7 @@ use crate::records::services::{Offers, ServiceReference};
 use crate::records::settings::{Registry, Sealed};
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
+use crate::replay::ReplayRule;
 
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -222,6 +223,11 @@ impl State {
     /// True if every pacemaker is known to support a feature.
     pub fn supports(&self, feature: Feature) -> bool {
         self.protocol.supports(feature)
+    }
+
+    /// True if an entry of the log is applied with this rule. It is false only while an old log is replayed.
+    pub(crate) fn follows(&self, rule: ReplayRule) -> bool {
+        rule.applies_in(self.protocol)
     }
 
     /// The ID and hostname of the cluster.

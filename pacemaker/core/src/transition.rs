@@ -13,7 +13,6 @@ use common::application::CronKey;
 use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId, VersionNumber};
 use common::instance::{GONE_INSTANCES_KEPT, GoneInstance, InstanceGoal, InstanceState};
 use common::job::Job;
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::lookups::confinement::confinement_on;
@@ -23,6 +22,7 @@ use crate::records::instances::{Exposure, Instance};
 use crate::records::jobs::JobRecord;
 use crate::records::nodes::{NodeRecord, NodeSummary};
 use crate::records::outcome::ApplyContext;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// A change in progress.
@@ -247,7 +247,7 @@ impl<'a> Transition<'a> {
     /// The record that is kept of a removed instance. None if it never had a process.
     fn gone_record(&self, instance: &Instance) -> Option<GoneInstance> {
         let has_run = !matches!(instance.seen.state, InstanceState::Allocated | InstanceState::Registered);
-        (has_run && self.state.supports(Feature::GoneInstances)).then(|| GoneInstance {
+        (has_run && self.state.follows(ReplayRule::GoneInstances)).then(|| GoneInstance {
             id: instance.id,
             instance_type: instance.instance_type.clone(),
             version: instance.version,

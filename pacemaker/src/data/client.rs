@@ -8,7 +8,6 @@ use bytes::Bytes;
 use common::api::runs::RunEnd;
 use common::application::image::VOLUMES;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::restore_report::{IncompleteRestore, RESTORE_REPORT_MAX_BYTES};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -62,9 +61,7 @@ impl BackupRunner {
     pub(super) async fn backup_client(&self, attempt: Attempt<'_>, transfer: &Transfer) -> io::Result<RunningTask> {
         let due = attempt.due;
         let server = self.context.read(|state| postgres_server(state, due.application, &due.service));
-        if let Some(server) = server
-            && self.hearts_support(Feature::IndependentRestores).await
-        {
+        if let Some(server) = server {
             let address = transfer.address()?;
             let port = address.port.to_string();
             return self.server_command(server, &["dump", &address.hostname, &port, &address.name]).await;
@@ -76,8 +73,7 @@ impl BackupRunner {
         }
 
         let mut task = vec!["backup"];
-        let can_warn = self.supports(Feature::BackupWarnings) && self.hearts_support(Feature::BackupWarnings).await;
-        if transfer.is_directory() && can_warn {
+        if transfer.is_directory() {
             // After a final backup, the files are deleted, so it may not leave any out.
             task.extend(["--tolerate", if due.order.is_final_backup() { "damaged" } else { "unreadable" }]);
         }

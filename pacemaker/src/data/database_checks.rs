@@ -5,7 +5,6 @@ use std::io;
 use std::time::Duration;
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::Span;
 use node::tls::wall_clock;
 use pacemaker_core::State;
@@ -84,9 +83,7 @@ impl DatabaseChecks {
         let context = &self.0.context;
         let transfer = Transfer::new(application, service, context)?;
 
-        if let Some(last_order) = context.read(|state| last_order_if_idle(state, application, service))
-            && runner.supports(Feature::IndependentRestores)
-        {
+        if let Some(last_order) = context.read(|state| last_order_if_idle(state, application, service)) {
             let is_dropped = !transfer.has_database().await?;
             if is_dropped != context.read(|state| copies::is_dropped(state, application, service)) {
                 // The advised restore takes the end of the archive, which should have the last writes.

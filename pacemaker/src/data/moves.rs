@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use common::assignment::TEMPORARY_COPY;
 use common::id::{ApplicationId, NodeId};
-use common::protocol::Feature;
-use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::data::jobs::DueOrder;
@@ -20,7 +18,6 @@ use pacemaker_views::data::moves;
 use pacemaker_views::data::standbys::files::takeover;
 use tokio::time::Instant;
 
-use super::client::output;
 use super::file_stream::FileStream;
 use super::{Attempt, BackupRunner, StoredObject};
 use crate::services;
@@ -56,31 +53,14 @@ impl BackupRunner {
         if moves.is_takeover {
             return self.take_over(due, moves).await.map(|()| None);
         }
-        if due.order.source().is_none() && self.can_stream(moves).await? {
-            return self.stream_move(due, moves).await.map(|()| None);
-        }
 
-        // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
-        self.switch(due).await?;
+        // A stored order of protocol version 3 may have packed the files, like a backup.
         if let Some(packed) = due.order.source() {
+            self.switch(due).await?;
             return self.feed_backup(attempt, &["unpack"], packed).await.map(|_| None);
         }
 
-        let packing = self.client(attempt, &["pack"], stream::empty()).await?;
-        self.store(due, output(packing, |_| ())).await.map(Some)
-    }
-
-    async fn can_stream(&self, moves: Move) -> io::Result<bool> {
-        let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
-        let supports_live_moves = |node| {
-            let heart = reports
-                .hearts
-                .get(&node)
-                .ok_or_else(|| io::Error::other(format!("node {node} has not reported to this leader")))?;
-            io::Result::Ok(heart.report.protocol.supports(Feature::LiveMoves))
-        };
-
-        Ok(self.supports(Feature::LiveMoves) && supports_live_moves(moves.from)? && supports_live_moves(moves.to)?)
+        self.stream_move(due, moves).await.map(|()| None)
     }
 
     /// Copies the files while the application runs, stops it, and copies the rest.
@@ -140,13 +120,10 @@ impl BackupRunner {
 
         self.context.read(|state| {
             file_nodes::nodes_for_files(state, id).into_iter().find(|node| {
-                let heart = reports.hearts.get(node);
                 let can_read = serves.as_ref().zip(version.as_ref()).is_none_or(|(served, version)| {
                     moves::check_version(state, served.application, &served.service, *node, version).is_ok()
                 });
-                can_read
-                    && !tried.contains(node)
-                    && heart.is_some_and(|heart| heart.report.protocol.supports(Feature::LiveMoves))
+                can_read && !tried.contains(node) && reports.hearts.contains_key(node)
             })
         })
     }

@@ -16,7 +16,6 @@ use common::api::backups::BackupReason;
 use common::assignment::{DISK_RESERVE_BYTES, Load, PackageReference};
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
@@ -52,7 +51,6 @@ impl BackupRunner {
     pub(super) async fn restore(&self, attempt: Attempt<'_>) -> Result<Option<StoredObject>, ServiceError> {
         let due = attempt.due;
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
-        let keeps_replaced = self.supports(Feature::ReplacedData);
 
         if let Some(backup) = due.order.source() {
             if !self.is_loaded(due) {
@@ -65,10 +63,6 @@ impl BackupRunner {
                 for warning in backup.warnings() {
                     self.log(due, &format!("the backup has a warning: {}", warning.message)).await;
                 }
-            }
-            if !keeps_replaced && transfer.has_client() {
-                self.feed_backup(attempt, &["restore"], backup).await?;
-                return Ok(None);
             }
             if matches!(due.order.kind, OrderKind::Copy { .. }) {
                 self.load(attempt, &transfer, backup).await?;
@@ -93,10 +87,6 @@ impl BackupRunner {
             self.log(due, &format!("warning: could not update the read-only account: {error}")).await;
         }
 
-        if !keeps_replaced {
-            transfer.discard(SideDatabase::Kept(keep)).await?;
-            return Ok(None);
-        }
         if transfer.has_client() {
             return Ok(size.map(|size| replaced_object(size, keep, is_part)));
         }
@@ -227,12 +217,6 @@ impl BackupRunner {
 
         if backup.is_stored() && !self.is_loaded(due) {
             self.check_capacity(&Attempt { due, tried }, backup, RestoreResource::Disk).await?;
-            if !self.supports(Feature::DataJobs) {
-                return self
-                    .feed_backup(Attempt { due, tried }, &["restore", "--keep", &keep_argument], backup)
-                    .await
-                    .map(parse_replaced);
-            }
             self.feed_backup(Attempt { due, tried }, &["load", "--keep", &loaded_argument], backup).await?;
         }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::{ApplicationId, JobId, NodeId};
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::data::jobs::{self, DueOrder};
@@ -82,15 +81,12 @@ impl BackupRunner {
         let order = due.order.order;
         let replica = &self.context.replica;
 
-        let mut must_stop = due.order.moves().is_some();
-        if self.supports(Feature::DataJobs) {
-            replica.wait_for(|state| obstacles::cron_before_move(state, due).is_none().then_some(())).await;
-            self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
-            let stage = |state: &State| {
-                jobs::pending_order(state, application, service, order).filter(|pending| pending.is_switching())?.stage
-            };
-            must_stop = replica.wait_for(stage).await == OrderStage::Holding;
-        }
+        replica.wait_for(|state| obstacles::cron_before_move(state, due).is_none().then_some(())).await;
+        self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
+        let stage = |state: &State| {
+            jobs::pending_order(state, application, service, order).filter(|pending| pending.is_switching())?.stage
+        };
+        let must_stop = replica.wait_for(stage).await == OrderStage::Holding;
 
         if must_stop {
             let node = replica.read(|state| state.applications().get(&application)?.data_node);

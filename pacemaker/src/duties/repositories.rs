@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::protocol::Feature;
 use common::repository::{FetchError, FetchResult, FetchTask, Keys};
 use common::rights::UserRole;
 use common::secret::Secret;
@@ -313,14 +312,13 @@ impl Repositories {
 
     async fn record(&self, due: &DueFetch, outcome: FetchResult) -> Result<(), RetryReason> {
         let FetchResult { fetched, error } = outcome;
-        let supports_error_field = self.context.read(|state| state.supports(Feature::FailureFields));
         let command = Command::RecordFetch(RecordFetch {
             application: due.application,
             pull_request: due.pull_request,
             asked: due.wanted.asked,
             fetched,
             failure: error.as_ref().map(FetchError::older_text),
-            error: if supports_error_field { error } else { None },
+            error,
         });
 
         match self.propose(command).await {

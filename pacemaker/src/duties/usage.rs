@@ -8,7 +8,6 @@ use common::api::disks::{DiskMeasurement, MEASURE_NODE, NodeDisk};
 use common::api::statistics::{POINTS_MAX, SeriesGrouping};
 use common::api::usage::Consumption;
 use common::node::Node;
-use common::protocol::Feature;
 use common::statistics::Window;
 use common::time::{Span, Timestamp};
 use futures_util::{StreamExt as _, stream};
@@ -78,10 +77,6 @@ impl Duty for Meter {
 }
 
 fn due_hour(state: &State) -> Option<Timestamp> {
-    if !state.supports(Feature::Usage) {
-        return None;
-    }
-
     let now = wall_clock();
     usage::unrecorded_since(state, now).filter(|from| from.after(HOUR).after(RECORDING_DELAY) <= now)
 }

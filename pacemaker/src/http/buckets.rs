@@ -13,7 +13,6 @@ use common::api::buckets::{
 };
 use common::api::services::OrderAccepted;
 use common::digest::Digest;
-use common::protocol::Feature;
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
@@ -75,7 +74,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
         Some(bucket) => {
             let VerifiedBucket { store, keeps_versions } =
                 verify(bucket, sealer).await.map_err(|error| unusable(bucket, &error))?;
-            bucket.keeps_versions = keeps_versions && api.read(State::protocol).supports(Feature::BucketVersions);
+            bucket.keeps_versions = keeps_versions;
             matching_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
@@ -100,8 +99,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
 /// Prepares the encryption of a bucket, and returns the key if the passphrase applies to it. Encrypted backups must
 /// never be in a bucket without their key, so the key is written first.
 async fn prepare_encryption(api: &Api, bucket: &Bucket, passphrase: Option<Secret>) -> ApiResult<Option<LockedKey>> {
-    let supports_encryption = api.read(|state| state.supports(Feature::EncryptedBuckets));
-    if supports_encryption && let Some((passphrase, writer)) = passphrase.zip(api.backup_writer()) {
+    if let Some((passphrase, writer)) = passphrase.zip(api.backup_writer()) {
         let key = lock_key(api, writer.authority, passphrase).await?;
         publish_key(api, bucket, &key).await?;
         return Ok(Some(key));
@@ -154,12 +152,8 @@ fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket
 
 /// The known buckets that are really `store` under another address: `store` contains one of their backups.
 async fn matching_buckets(api: &Api, store: &BucketStore) -> BTreeSet<u32> {
-    let samples: BTreeMap<u32, String> = api.read(|state| {
-        if !state.supports(Feature::BucketObjects) {
-            return BTreeMap::new();
-        }
-        needed_objects(state).into_iter().map(|(number, key)| (number, key.to_owned())).collect()
-    });
+    let samples: BTreeMap<u32, String> =
+        api.read(|state| needed_objects(state).into_iter().map(|(number, key)| (number, key.to_owned())).collect());
 
     let mut matching = BTreeSet::new();
     for (number, key) in samples {

@@ -25,7 +25,6 @@ use pacemaker_views::data::backups::failing::problems_of_backups;
 use pacemaker_views::data::standbys::files::explain::problems_of_file_standbys;
 use pacemaker_views::data::standbys::postgres::explain::problems_of_standbys;
 use pacemaker_views::data::{problems_of_data, risks};
-use pacemaker_views::deployment::kept_paths;
 use pacemaker_views::health::condition;
 use pacemaker_views::instances::network_faults::describe_network_faults;
 use pacemaker_views::instances::problems::problems_of_instances;
@@ -96,7 +95,10 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
     api.catch_up().await;
     // Without a leader, the request that follows waits for one, or fails with the better message.
     let reports = api.reports().await.unwrap_or_default();
-    let protocol = api.read(|state| kept_paths::common_protocol(state, &reports));
+    let protocol = api.read(|state| {
+        let live_hearts = reports.hearts.iter().filter(|(node, _)| !state.is_silent(**node));
+        live_hearts.map(|(_, heart)| heart.report.protocol).fold(state.protocol(), Ord::min)
+    });
     Ok(ProtocolView { protocol })
 }
 

@@ -16,7 +16,6 @@ use common::api::comparison::{Difference, DryRun, comparison_id};
 use common::api::stories::JobStory;
 use common::digest::Digest;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, Rejection};
 use pacemaker_views::definition::baseline::{self, Baseline, Rehearsal};
@@ -73,12 +72,12 @@ impl Api {
     /// Proposes a command, and turns refusals and errors into failures. A dry run applies it to its copy instead.
     pub(super) async fn propose(&self, command: Command) -> ApiResult<Outcome> {
         let is_compared = BASELINES.try_with(|_| ()).is_ok();
-        if !is_compared || is_dry_run() || !self.read(State::protocol).supports(Feature::JobStories) {
+        if !is_compared || is_dry_run() {
             return self.send(command).await;
         }
 
         // A refusal in the rehearsal is ignored: this pacemaker may be behind, so only the leader refuses a command.
-        let rehearsal = self.rehearse(std::slice::from_ref(&command)).await.ok();
+        let rehearsal = self.rehearse(&command).await.ok();
         let Some(comparison) = rehearsal.and_then(|rehearsal| rehearsal.of_job) else {
             return self.send(command).await;
         };
@@ -86,47 +85,38 @@ impl Api {
         self.send(command.with_story(story)).await
     }
 
-    /// Proposes the commands of one change, of which the last begins a job. Nothing is proposed if any command would be
-    /// refused, or if the comparison differs from the one that the request `confirms`.
+    /// Proposes a command that begins a job, with its story. Nothing is proposed if the command would be refused, or if
+    /// the comparison differs from the one that the request `confirms`.
     pub(super) async fn propose_job(
         &self,
-        mut commands: Vec<Command>,
+        command: Command,
         mut story: JobStory,
         confirms: Option<&Digest>,
     ) -> ApiResult<Outcome> {
         if is_dry_run() {
             DRY_RUN_STORY.with(|stored_story| stored_story.replace(story));
-        } else {
-            let mut rehearsal = self.rehearse(&commands).await?;
-            rehearsal.comparison.extend(current_question());
-            if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
-                return Err(Failure::conflict(
-                    ProblemCode::ComparisonStale.as_str(),
-                    "The comparison is out of date.",
-                    "The application has changed since the comparison that this request confirms: \
+            return self.send(command).await;
+        }
+
+        let mut rehearsal = self.rehearse(&command).await?;
+        rehearsal.comparison.extend(current_question());
+        if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
+            return Err(Failure::conflict(
+                ProblemCode::ComparisonStale.as_str(),
+                "The comparison is out of date.",
+                "The application has changed since the comparison that this request confirms: \
                      do the dry run again.",
-                ));
-            }
-
-            if self.read(State::protocol).supports(Feature::JobStories) {
-                story.comparison = rehearsal.of_job.unwrap_or_default();
-                if let Some(last) = commands.pop() {
-                    commands.push(last.with_story(story));
-                }
-            }
+            ));
         }
 
-        let mut outcome = Outcome::Done;
-        for command in commands {
-            outcome = self.send(command).await?;
-        }
-        Ok(outcome)
+        story.comparison = rehearsal.of_job.unwrap_or_default();
+        self.send(command.with_story(story)).await
     }
 
-    async fn rehearse(&self, commands: &[Command]) -> Result<Rehearsal, Rejection> {
+    async fn rehearse(&self, command: &Command) -> Result<Rehearsal, Rejection> {
         // Without a leader, only the written files are unknown.
         let reports = self.leader.node_reports().await.unwrap_or_default();
-        baseline::rehearse(self.replica.copy().state, commands, self.replica.now(), &reports)
+        baseline::rehearse(self.replica.copy().state, command, self.replica.now(), &reports)
     }
 
     async fn send(&self, command: Command) -> ApiResult<Outcome> {
@@ -135,7 +125,7 @@ impl Api {
             .try_with(|baselines| {
                 self.read(|state| Baseline::record(&mut baselines.borrow_mut(), state, &command));
             })
-            .unwrap_or_default();
+            .ok();
 
         match Self::change_copy(|state| baseline::apply_next(state, &command, self.replica.now())) {
             Some(result) => Ok(result?),

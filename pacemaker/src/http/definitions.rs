@@ -13,7 +13,6 @@ use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key, parse_service_setting, values_of};
-use common::protocol::Feature;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
@@ -67,12 +66,13 @@ pub(super) async fn propose(api: &Api, key: IdempotencyKey, mut define: Define) 
     }
 
     images::pin_definition(api, &mut define).await?;
-    if define.wanted.kept_paths() != define.before.kept_paths() {
-        let id = api.read(|state| Some(state.deployed_to(&define.workspace, &define.application)?.id));
-        keep::check_new_paths(api, id, &define.wanted.keep).await?;
+    if define.wanted.kept_paths() != define.before.kept_paths()
+        && let Some(id) = api.read(|state| Some(state.deployed_to(&define.workspace, &define.application)?.id))
+    {
+        keep::check_space(api, id).await?;
     }
 
-    define.cron_key = Some(cron_key(true)?);
+    define.cron_key = Some(cron_key()?);
     let is_edit = matches!(define.operation, Operation::Edit | Operation::Update);
     let command = key.attach_to(Command::Define(define));
     if is_edit { propose_checked(api, command).await } else { api.propose(command).await }
@@ -221,9 +221,6 @@ pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Opt
     api.catch_up().await;
 
     let define = api.read(|state| {
-        if !state.supports(Feature::Definitions) {
-            return None;
-        }
         let application = state.applications().get(&id)?;
         let release = match number {
             Some(number) => application.versions.get(&number)?,

@@ -108,7 +108,7 @@ fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedS
     })
 }
 
-/// Checks a deployment, derives its commands from the state, and proposes them.
+/// Checks a deployment, derives its command from the state, and proposes it.
 async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission: Submission) -> ApiResult<JobStarted> {
     let mut plan = std::mem::take(&mut submission.plan);
     let confirms = submission.confirms.take();
@@ -137,12 +137,12 @@ async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission:
     let mut images = ResolvedImages::new();
     let mut attempts = 1;
     loop {
-        let DerivedDeployment { commands, notices, mut story } = derive(api, &request, &mut images).await?;
+        let DerivedDeployment { command, notices, mut story } = derive(api, &request, &mut images).await?;
         // The caller's plan comes before the decisions of `pacemaker_views`.
         story.plan.splice(..0, plan.clone());
 
-        written_files::check_deployment(api, &commands, confirms.as_ref()).await?;
-        match api.propose_job(with_keys(commands, &key), story, confirms.as_ref()).await {
+        written_files::check_deployment(api, &command, confirms.as_ref()).await?;
+        match api.propose_job(key.clone().attach_to(command), story, confirms.as_ref()).await {
             Err(failure) if failure.is_stale() && attempts < ATTEMPTS_MAX => attempts += 1,
             outcome => return job_started(&outcome?, notices),
         }
@@ -150,13 +150,6 @@ async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission:
         // The state has changed since the deployment was derived, so the next attempt needs the newest state.
         api.catch_up().await;
     }
-}
-
-/// Adds the author and a key to each command. Only the last command, which begins the job, gets the client's
-/// idempotency key.
-fn with_keys(mut commands: Vec<Command>, key: &IdempotencyKey) -> Vec<Command> {
-    let last = commands.pop().map(|command| key.clone().attach_to(command));
-    commands.into_iter().map(|command| key.clone().without_key().attach_to(command)).chain(last).collect()
 }
 
 /// Refuses a source that the caller must upload first, or whose upload would be in vain. A dry run needs no upload.
@@ -230,15 +223,11 @@ pub(crate) fn may_deploy(
 ///
 /// Upper case marks it as a seed, from which [`Sealer::cron_key`](crate::auth::sealing::Sealer::cron_key) derives the
 /// real key.
-pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
+pub(super) fn cron_key() -> ApiResult<Secret> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Failure::internal("making a key", &error))?;
 
-    let mut digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    if is_seed {
-        digits.make_ascii_uppercase();
-    }
-    Ok(Secret::new(digits))
+    Ok(Secret::new(data_encoding::HEXUPPER.encode(&bytes)))
 }
 
 /// The response to a command that started a job.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use common::api::NoQuery;
 use common::api::imports::{ABANDON, BEGIN, FINISH, ImportStarted};
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{OrderBackup, RecordTransfer};
 use pacemaker_core::data::backups::BackupTask;
@@ -88,8 +87,7 @@ fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, numb
 /// Creates the service's `Transfer`. Fails unless dumps can be loaded next to its live data.
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
     let transfer = Transfer::new(application, service, &api.context).map_err(|error| copy_failed(service, &error))?;
-    let is_supported = api.read(State::protocol).supports(Feature::ReplacedData);
-    if is_supported && transfer.merges_databases() {
+    if transfer.merges_databases() {
         return Ok(transfer);
     }
 

@@ -10,7 +10,6 @@ use common::application::keep::{self, FileVersion, KeepError, KeptPath};
 use common::id::{ApplicationId, JobId, NodeId};
 use common::manifest::Notice;
 use common::node::NodeState;
-use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::future::join_all;
 use pacemaker_core::command::{Command, KeepFoundData, KeepPaths, Outcome};
@@ -18,9 +17,8 @@ use pacemaker_core::kept_paths;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::kept_paths::{due_search, nodes_of_writers};
 use pacemaker_core::records::applications::Application;
-use pacemaker_views::deployment::kept_paths::{check_hearts_keep_paths, check_space_to_keep};
+use pacemaker_views::deployment::kept_paths::check_space_to_keep;
 use pacemaker_views::kept_paths::written::WrittenFilesRule;
-use pacemaker_views::releases::source;
 use serde_json::json;
 
 use crate::http::Api;
@@ -51,7 +49,7 @@ async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) 
 
     if !command.remove {
         command.node = examine_files(&api, &call, &mut command.paths).await?;
-        check_new_paths(&api, Some(id), &command.paths).await?;
+        check_space(&api, id).await?;
     }
 
     let outcome = api.propose(call.key.attach_to(Command::KeepPaths(command))).await?;
@@ -122,11 +120,9 @@ async fn examine_files(
         versions.extend(files);
     }
 
-    let is_upgraded = api.read(|state| state.supports(Feature::FoundData));
     for path in paths {
         let is_written = versions.iter().any(|file| path.relative() == &file.path);
-        let can_be_file = is_upgraded || path.is_in_image();
-        let is_file = (is_written && can_be_file) || kept_paths.contains(&path.to_file());
+        let is_file = is_written || kept_paths.contains(&path.to_file());
         let has_known_kind = path.is_directory() || path.is_database() || call.body.are_found;
         if is_file {
             *path = path.to_file();
@@ -156,8 +152,7 @@ async fn examine_files(
         (None, conflicts) if can_choose && !conflicts.is_empty() => Err(refusal(&format!(
             "{conflicts}. Choose a version with `--from INSTANCE`; the others are set aside, not deleted"
         ))),
-        _ if api.read(|state| state.supports(Feature::KeptPathNode)) => Ok(node),
-        _ => Ok(None),
+        _ => Ok(node),
     }
 }
 
@@ -222,25 +217,8 @@ fn refusal(reason: &str) -> Failure {
     Failure::unprocessable("invalid", "The path cannot be kept.", format!("The path cannot be kept: {reason}."))
 }
 
-/// Refuses to begin keeping paths on a heart that would ignore them, or that has no space for their files.
-pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths: &[KeptPath]) -> ApiResult<()> {
+/// Refuses to begin keeping paths on a node that has no space for their files.
+pub(crate) async fn check_space(api: &Api, id: ApplicationId) -> ApiResult<()> {
     let reports = api.reports().await?;
-    api.read(|state| {
-        check_hearts_keep_paths(state, &reports, paths, None)?;
-        if let Some(id) = id {
-            check_space_to_keep(state, &reports, id)?;
-        }
-        Ok(())
-    })
-}
-
-/// Refuses to move an application with kept paths to a node that would ignore them.
-pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    if let Some(paths) = api.read(|state| Some(source::deployed(state, id)?.suggested_keep))
-        && !paths.is_empty()
-    {
-        let reports = api.reports().await?;
-        api.read(|state| check_hearts_keep_paths(state, &reports, &paths, Some(node)))?;
-    }
-    Ok(())
+    Ok(api.read(|state| check_space_to_keep(state, &reports, id))?)
 }

@@ -11,7 +11,6 @@ use common::api::network::{
 use common::api::{NoQuery, WatchQuery};
 use common::id::NodeId;
 use common::mesh::TunnelStatus;
-use common::protocol::Feature;
 use pacemaker_core::command::{ChangeNetwork, Command, ReportTunnel, SetPublicAddresses};
 use pacemaker_views::network::firewall;
 use pacemaker_views::network::tunnels::{self, tunnel_of};
@@ -51,14 +50,14 @@ async fn set_addresses(api: Arc<Api>, call: Call<NodeId, NoQuery, PublicAddresse
 async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> ApiResult<Response> {
     // A node is ahead if this pacemaker lags, or after a restore. Only after a restore should the node go back to an
     // older mesh.
-    if api.read(|state| tunnels::mesh_generation(state).unwrap_or_default()) < query.after {
+    if api.read(tunnels::mesh_generation) < query.after {
         api.proposer.barrier().await?;
     }
 
     watch(&api, &query, |api, after| {
         Ok(api.read(|state| {
-            let has_changed = tunnels::mesh_generation(state)? != after;
-            if has_changed { tunnels::mesh(state) } else { None }
+            let has_changed = tunnels::mesh_generation(state) != after;
+            has_changed.then(|| tunnels::mesh(state))
         }))
     })
     .await
@@ -66,13 +65,10 @@ async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> A
 
 async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>) -> ApiResult<()> {
     let node = call.path;
-    let mut status = call.body;
+    let status = call.body;
     call.caller.check_acts_for(node)?;
 
     api.proposer.barrier().await?;
-    if !api.read(|state| state.supports(Feature::Isolation)) {
-        status.addresses.clear();
-    }
 
     if api.read(|state| tunnel_of(state, node) != Some(&status)) {
         api.propose(call.key.attach_to(Command::ReportTunnel(ReportTunnel { node, status }))).await?;

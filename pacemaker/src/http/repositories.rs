@@ -9,7 +9,6 @@ use common::api::repositories::{
 };
 use common::forge::{self, Forge};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::protocol::Feature;
 use common::repository::{ForgeAction, ForgeResult, Keys};
 use common::secret::Secret;
 use pacemaker_core::State;
@@ -54,8 +53,8 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
     let is_replaced = |state: &State| Some(commits::is_branch_replaced(state.deployed_to(workspace, name)?));
     let keeps_release = api.read(is_replaced) == Some(true);
     if keeps_release {
-        // No fetch follows, so the next look must find a newer commit. An older leader's look would undo the rollback.
-        watch.is_asked = api.read(|state| state.supports(Feature::HeldCommits));
+        // No fetch follows, so the next look must find a newer commit.
+        watch.is_asked = true;
     }
 
     let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
@@ -136,10 +135,6 @@ async fn add_hook(
     repository: &Repository,
     secret: Secret,
 ) -> ApiResult<Option<String>> {
-    if !api.read(|state| state.supports(Feature::RepositoryWatches)) {
-        return Ok(None);
-    }
-
     let url = api.public_url(&HOOK.path_to(&application));
     let action = ForgeAction::SetHook { url: url.clone(), secret: Some(secret) };
     let result = ask_forge(api, application, repository, action).await;
@@ -165,8 +160,8 @@ fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<
 /// A new connection polls. An existing connection keeps its options, and what it knows about its branch.
 fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
     let existing = known_repository(state, wanted).filter(|existing| existing.url == wanted.url);
-    let polls = state.supports(Feature::RepositoryWatches);
-    let mut watch = existing.map_or_else(|| Watch { polls, ..Watch::default() }, |existing| existing.watch.clone());
+    let mut watch =
+        existing.map_or_else(|| Watch { polls: true, ..Watch::default() }, |existing| existing.watch.clone());
     watch.polls = wanted.polls.unwrap_or(watch.polls);
     watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(watch.waits_for_checks);
 
@@ -207,8 +202,7 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     let existing = known_repository(state, wanted);
     let were_public = existing
         .is_some_and(|existing| existing.url == wanted.url && existing.has_previews && !existing.has_private_previews);
-    let is_public_by_default = were_public || !state.supports(Feature::Rules);
-    !wanted.has_public_previews.unwrap_or(is_public_by_default)
+    !wanted.has_public_previews.unwrap_or(were_public)
 }
 
 /// True if pushes are rehearsed. The option protects the application, so it also stays if the address changes.

@@ -237,7 +237,6 @@ async fn move_to(
     if let Ok(version) = version {
         api.read(|state| moves::check_version(state, application, &service, call.body.node, &version))?;
     }
-    super::keep::check_move(&api, application, call.body.node).await?;
 
     let command = Command::MoveFiles(MoveFiles { application, service: service.clone(), node: call.body.node });
     api.propose(call.key.attach_to(command)).await?;

@@ -6,10 +6,8 @@ use common::api::cluster::CREATE_JOIN_TOKEN;
 use common::api::{CreateJoinToken, JOIN_TOKEN_TTL_MAX, JoinTokenCreated, NoQuery};
 use common::digest::Digest;
 use common::join_token::JoinToken;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use node::tls::wall_clock;
-use pacemaker_core::State;
 use pacemaker_core::command::{self, Command};
 
 use crate::auth::authority::Authority;
@@ -67,15 +65,12 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Idempotenc
         return Ok(expires);
     }
 
-    // The first protocol version only has the log's time.
-    let has_ttl = api.read(State::protocol).supports(Feature::JoinTokenLifetime);
-    let start = if has_ttl { wall_clock() } else { api.replica.now() };
-    let expires = start.after(request.ttl);
+    let expires = wall_clock().after(request.ttl);
     let command = Command::CreateJoinToken(command::CreateJoinToken {
         hash: hash.to_owned(),
         roles: request.roles.clone(),
         expires,
-        ttl: has_ttl.then_some(request.ttl),
+        ttl: Some(request.ttl),
     });
 
     match api.propose(key.without_key().attach_to(command)).await {

@@ -3,8 +3,6 @@
 
 pub(super) mod search;
 
-use std::slice;
-
 use common::api::comparison::Difference;
 use common::application::written::FILES_NOT_KEPT;
 use common::digest::Digest;
@@ -22,8 +20,8 @@ use crate::http::error::{ApiResult, Failure};
 
 /// Adds the question about files to the comparison of a deployment, and refuses a request that confirms no comparison.
 /// [`Api::propose_job`] refuses a request that confirms a comparison without this question.
-pub(super) async fn check_deployment(api: &Api, commands: &[Command], confirms: Option<&Digest>) -> ApiResult<()> {
-    let question = Box::pin(find_question(api, commands)).await;
+pub(super) async fn check_deployment(api: &Api, command: &Command, confirms: Option<&Digest>) -> ApiResult<()> {
+    let question = Box::pin(find_question(api, command)).await;
     let is_only_shown = is_dry_run() && !is_try_out();
 
     match question {
@@ -38,21 +36,18 @@ pub(super) async fn check_deployment(api: &Api, commands: &[Command], confirms: 
 /// Proposes a command, unless it needs a decision about files. Its request has no way to confirm a comparison, so its
 /// dry run is refused too, and no client asks in vain.
 pub(super) async fn propose_checked(api: &Api, command: Command) -> ApiResult<Outcome> {
-    if let Some(question) = Box::pin(find_question(api, slice::from_ref(&command))).await {
+    if let Some(question) = Box::pin(find_question(api, &command)).await {
         return Err(refusal(&question));
     }
     Box::pin(api.propose(command)).await
 }
 
-/// The question about the files that the job of these commands would drop, if there are any.
-async fn find_question(api: &Api, commands: &[Command]) -> Option<Difference> {
+/// The question about the files that the job of this command would drop, if there are any.
+async fn find_question(api: &Api, command: &Command) -> Option<Difference> {
     let mut after = api.read(State::clone);
     let known_jobs: Vec<JobId> = after.job_records().values().map(|record| record.job.id).collect();
-    let mut outcome = Outcome::Done;
-    for command in commands {
-        // The proposal reports a refusal.
-        outcome = apply_next(&mut after, command, api.replica.now()).ok()?;
-    }
+    // The proposal reports a refusal.
+    let outcome = apply_next(&mut after, command, api.replica.now()).ok()?;
 
     let Outcome::Job { job, .. } = outcome else { return None };
     // A repeated request gets the job that it has begun the first time.

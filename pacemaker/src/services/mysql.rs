@@ -13,7 +13,6 @@ use async_trait::async_trait;
 use common::api::standby::{DatabaseActivity, SlowSession};
 use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, Engine, SettingsProgress};
-use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
@@ -180,7 +179,7 @@ impl Provider for Mysql {
         beside::discard(&request, data).await
     }
 
-    async fn export(&self, request: ServiceRequest, _: ProtocolVersion) -> io::Result<Export> {
+    async fn export(&self, request: ServiceRequest) -> io::Result<Export> {
         let Account { name, .. } = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
         let dump = routines::read(&mut connection, &name).await?;

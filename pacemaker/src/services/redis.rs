@@ -13,7 +13,6 @@ use std::io::{self, BufReader};
 use async_trait::async_trait;
 use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, Engine, SettingsProgress};
-use common::protocol::ProtocolVersion;
 use pacemaker_raft::thread::spawn_blocking;
 use serde_json::{Map, Value, json};
 
@@ -104,8 +103,8 @@ impl Provider for Redis {
         .await
     }
 
-    async fn export(&self, request: ServiceRequest, protocol: ProtocolVersion) -> io::Result<Export> {
-        export::export(request, protocol).await
+    async fn export(&self, request: ServiceRequest) -> io::Result<Export> {
+        export::export(request).await
     }
 
     fn export_replaced(&self, request: ServiceRequest, number: u64) -> Content {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use common::api::backups::BackupWarning;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{self, ExportedData, FILESYSTEM};
-use common::protocol::ProtocolVersion;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
@@ -62,7 +61,6 @@ pub(crate) struct DatabaseAddress {
 pub(crate) struct Transfer {
     provider: &'static dyn Provider,
     request: ServiceRequest,
-    protocol: ProtocolVersion,
 }
 
 impl Transfer {
@@ -92,7 +90,7 @@ impl Transfer {
 
         let request = request_for(&application, &service, context)?;
         let provider = provider(&request)?;
-        Ok(Self { provider, request, protocol: context.read(State::protocol) })
+        Ok(Self { provider, request })
     }
 
     /// The kind of data that the provider exports.
@@ -158,7 +156,7 @@ impl Transfer {
 
     /// Reads the live data.
     pub(crate) async fn export(&self) -> io::Result<Export> {
-        self.provider.export(self.request.clone(), self.protocol).await
+        self.provider.export(self.request.clone()).await
     }
 
     /// Reads the data that a swap has kept under this number.

@@ -1,4 +1,4 @@
-//! A deployment, as one pure function from a request and one view of the state to the commands that store it.
+//! A deployment, as one pure function from a request and one view of the state to the command that stores it.
 //!
 //! ```text
 //! request ─► settings ─► images ─► services ─► tools ─► kept paths ─► Deployment ─► records and a job
@@ -24,13 +24,11 @@ use common::api::stories::JobStory;
 use common::digest::Digest;
 use common::id::{ApplicationId, WorkspaceStub};
 use common::manifest::{CheckedManifest, Notice};
-use common::protocol::{Feature, ProtocolVersion};
 use common::secret::Secret;
 use common::settings::VariableName;
 use common::time::Timestamp;
 use pacemaker_core::State;
-use pacemaker_core::command::{AddService, Command, Define, Deployment, Rejection};
-use pacemaker_core::definition::define::Operation;
+use pacemaker_core::command::{Command, Rejection};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::rehearsals::RehearsalOrder;
 use pacemaker_core::records::settings::Sealed;
@@ -143,9 +141,8 @@ impl std::fmt::Debug for Surroundings<'_> {
 /// A deployment that can be proposed.
 #[derive(Debug)]
 pub struct DerivedDeployment {
-    /// Usually one command. During an upgrade, several commands of an older protocol version. The last command begins
-    /// the job.
-    pub commands: Vec<Command>,
+    /// The command that stores it, and begins its job.
+    pub command: Command,
     /// The notices about the manifest, and about what was decided.
     pub notices: Vec<Notice>,
     /// The decisions as a plan, and the first steps of a recipe.
@@ -172,7 +169,7 @@ pub enum DeploymentError {
 /// Derives the definition and the release of a deployment.
 ///
 /// # Errors
-/// See [`DeploymentError`]. The commands may still be refused, for example for a limit.
+/// See [`DeploymentError`]. The command may still be refused, for example for a limit.
 pub fn derive_deployment(
     state: &State,
     request: &DeploymentRequest,
@@ -197,42 +194,4 @@ pub fn derive_deployment(
     check_addresses(state, &draft.application, release, surroundings.open)?;
 
     Ok(draft.finish()?)
-}
-
-/// The commands for a protocol version. Older protocol versions store the definition first, and then the release.
-fn into_commands(deployment: Deployment, protocol: ProtocolVersion) -> Vec<Command> {
-    let has_settings = deployment.wanted.variables != deployment.before.variables;
-    // New settings and rehearsals need this command even if it is not supported: its refusal names the pacemakers to
-    // upgrade.
-    if protocol.supports(Feature::Deployments) || has_settings || deployment.rehearsal.is_some() {
-        return vec![Command::Deployment(deployment)];
-    }
-
-    let workspace = &deployment.release.workspace;
-    let application = &deployment.release.spec.application;
-    let mut commands = Vec::new();
-    if protocol.supports(Feature::Definitions) {
-        if let Some(wanted) = deployment.changed_definition() {
-            commands.push(Command::Define(Define {
-                workspace: workspace.clone(),
-                application: application.clone(),
-                before: deployment.before.clone(),
-                wanted: Box::new(wanted),
-                operation: Operation::Prepare,
-                cron_key: None,
-                observation: None,
-            }));
-        }
-    } else {
-        for service in deployment.wanted.services.iter().skip(deployment.before.services.len()) {
-            commands.push(Command::AddService(AddService {
-                workspace: workspace.clone(),
-                application: application.clone(),
-                service: service.clone(),
-            }));
-        }
-    }
-
-    commands.push(Command::Deploy(deployment.release));
-    commands
 }

@@ -26,9 +26,6 @@ use rustix::fs::{FlockOperation, flock, syncfs};
 use super::replace_error;
 use crate::error::ToolError;
 
-/// The number for replaced files that are deleted immediately.
-const DISCARD_NUMBER: u64 = 0;
-
 const PARTIAL_SUFFIX: &str = "partial";
 const NEW_SUFFIX: &str = "new";
 const OLD_SUFFIX: &str = "old";
@@ -106,19 +103,6 @@ impl KeptFiles {
         filled.and(removed)
     }
 
-    /// Replaces the live files with the files that `fill` puts into an empty directory, and keeps the replaced files
-    /// under `number`. Does nothing if the restore with this number is already complete.
-    pub(super) fn restore(
-        &self,
-        number: u64,
-        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
-    ) -> Result<(), ToolError> {
-        if !self.has(number) && !self.is_swapping(number) {
-            self.fill(number, &self.state(number, NEW_SUFFIX), fill)?;
-        }
-        self.swap_in(number).map_err(replace_error)
-    }
-
     /// Keeps the files that `fill` puts into an empty directory under a number, and leaves the live ones alone.
     pub(super) fn load(&self, number: u64, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
         let kept = self.replaced_path(number);
@@ -146,13 +130,6 @@ impl KeptFiles {
         }
 
         sync(&self.replaced).and_then(|()| fs::rename(&partial, target)).map_err(replace_error)
-    }
-
-    /// Like [`restore`](Self::restore), but deletes the old files.
-    pub(super) fn replace(&self, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
-        self.discard(DISCARD_NUMBER).map_err(replace_error)?;
-        self.restore(DISCARD_NUMBER, fill)?;
-        self.discard(DISCARD_NUMBER).map_err(replace_error)
     }
 
     /// Replaces the live files with the files kept under `from`, and keeps the replaced files under `number`.

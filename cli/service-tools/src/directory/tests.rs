@@ -58,8 +58,9 @@ fn replaced_files_are_kept_and_can_be_restored() {
         fs::set_permissions(new, Permissions::from_mode(0o2775)).unwrap();
         Ok(())
     };
-    files.restore(7, fill).unwrap();
-    files.restore(7, never).unwrap();
+    files.load(6, fill).unwrap();
+    files.load(6, never).unwrap();
+    files.swap(6, 7).unwrap();
 
     assert_eq!(names(&live), ["both", "new"]);
     assert_eq!(names(&files.replaced_path(7)), ["both", "old"]);
@@ -103,7 +104,7 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
             }
 
             let remaining: &[&str] = if is_completed {
-                files.restore(9, never).unwrap();
+                files.swap(8, 9).unwrap();
                 assert_eq!(names(&live), new, "after {steps} steps");
                 assert_eq!(names(&files.replaced_path(9)), old);
                 &["9"]
@@ -136,7 +137,8 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
             Ok(())
         };
 
-        files.restore(1, fill).unwrap();
+        files.load(0, fill).unwrap();
+        files.swap(0, 1).unwrap();
         assert_eq!(names(&live), ["new"]);
         for folder in [live.join("new"), files.replaced_path(1).join("cache")] {
             assert_eq!(fs::metadata(folder).unwrap().mode() & 0o777, 0o500);
@@ -148,17 +150,18 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
     write(&live, &["of-root/file"]);
     let failing = std::thread::spawn(move || {
         nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
-        let result = files.restore(2, |new| {
+        let fill = |new: &Path| {
             write(new, &["newer"]);
             Ok(())
-        });
-        (result, files)
+        };
+        files.load(2, fill).unwrap();
+        (files.swap(2, 3), files)
     });
     let (result, files) = failing.join().unwrap();
 
-    assert!(result.unwrap_err().reason.contains("Permission denied"));
+    assert_eq!(result.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     assert_eq!(names(&live), ["new", "of-root"]);
-    assert_eq!(names(files.replaced_path(2).parent().unwrap()), ["1"]);
+    assert_eq!(names(files.replaced_path(2).parent().unwrap()), ["1", "2"]);
 }
 
 #[test]

@@ -13,11 +13,9 @@ use std::path::{Path, PathBuf};
 use common::assignment::{REPLACED_FILES, TEMPORARY_COPY, copy_directory, service_of_directory};
 use host::remove_if_present;
 
-use super::archive;
 use super::kept::{KeptFiles, all_replaced, force_rename, sync};
 use super::moment::{self, StoredCopy};
 use super::part::Part;
-use super::sqlite::Copies;
 use super::{copy_error, replace_error, unpack};
 use crate::error::ToolError;
 use crate::{ClientTask, DataSelector, failed};
@@ -41,7 +39,7 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
             // The leader reads the last line.
             return writeln!(io::stderr(), "{}", frozen.as_millis()).map_err(copy_error);
         }
-        ClientTask::Send | ClientTask::Pack => {
+        ClientTask::Send => {
             if selector.keep.is_none() {
                 parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
             }
@@ -52,15 +50,7 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
                 .filter(|part| part.path().exists());
             parts.extend(earlier_parts);
 
-            if task == ClientTask::Send {
-                moment::send_move(parts, &root, input, output).map_err(copy_error)?;
-            } else {
-                // The application has stopped, so its databases need no copies.
-                let unreadable = archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
-                if let Some(file) = unreadable.first() {
-                    return Err(failed(format!("could not read `{}`: {}", file.path.display(), file.reason)));
-                }
-            }
+            moment::send_move(parts, &root, input, output).map_err(copy_error)?;
 
             // The agent must start nothing here from now on. It must remember that even after a power cut, because
             // another machine will soon have the files.

@@ -11,7 +11,6 @@ use std::time::SystemTime;
 use common::application::keep::{KeptPath, PATHS_MAX, SQLITE_EXTENSIONS};
 use common::assignment::{DISK_RESERVE_BYTES, Subject};
 use common::instance::{Failure, FailureCode};
-use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use rustix::fs::OFlags;
 
@@ -220,7 +219,7 @@ fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
 /// The [`covering_paths`] as plain text, without the files of an image that would be read as directories.
 fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
     let mut paths = covering_paths(directory, files);
-    paths.retain(|path| !path.is_in_image() || path.feature() != Feature::FoundData);
+    paths.retain(|path| !path.is_in_image() || !path.is_marked_as_file());
     paths.iter().map(KeptPath::to_string).collect()
 }
 

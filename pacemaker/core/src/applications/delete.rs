@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, InstanceId, NodeId, VersionNumber};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -38,8 +37,6 @@ pub struct DeleteApplication {
 }
 
 impl LogCommand for DeleteApplication {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let current_release = releases::describe_current(state, self.application);
         let text = format!("deleted{current_release}");
@@ -59,8 +56,6 @@ impl LogCommand for DeleteApplication {
 pub struct DeleteWithoutBackup(pub DeleteApplication);
 
 impl LogCommand for DeleteWithoutBackup {
-    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut entry = self.0.audit(state)?;
         entry.text.push_str(", without a final backup");

@@ -6,7 +6,6 @@
 
 use common::application::ServiceSpec;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +29,6 @@ pub struct Expire {
 }
 
 impl LogCommand for Expire {
-    const NEEDS: Option<Feature> = Some(Feature::Expiry);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let is_announced = state.applications.get(&self.application)?.expires.is_some();
         let text = if is_announced { "deleted, because it has expired" } else { "announced its expiry" };

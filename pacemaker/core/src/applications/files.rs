@@ -6,13 +6,13 @@
 
 use common::application::VersionSpec;
 use common::id::{ApplicationId, NodeId, ServiceName};
-use common::protocol::Feature;
 
 use crate::limits::DELETED_APPLICATIONS_MAX;
 use crate::lookups::file_nodes::{self, can_run};
 use crate::lookups::{kept_paths, losses, suitable_nodes};
 use crate::records::applications::{Application, LostDirectory, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -33,7 +33,7 @@ pub(crate) fn bind_added_directories(
 ) -> Result<(), Rejection> {
     let has_directories = version.directories().next().is_some();
     let is_bound = version.spec.instance_types.iter().all(|spec| spec.placement.node.is_some());
-    if !has_directories || is_bound || !state.supports(Feature::AddedDirectories) {
+    if !has_directories || is_bound || !state.follows(ReplayRule::AddedDirectories) {
         return Ok(());
     }
 
@@ -61,7 +61,7 @@ pub(crate) fn bind_to_written_files(
     let is_first_keep = !version.spec.keep.is_empty() && !application.has_files;
     // Under older protocol versions, a directory that was added by command got no node. It is where its writer runs.
     let has_unbound_files =
-        application.has_files && previous_node.is_none() && state.supports(Feature::AddedDirectories);
+        application.has_files && previous_node.is_none() && state.follows(ReplayRule::AddedDirectories);
     let node_of_writer = if is_first_keep || has_unbound_files {
         kept_paths::nodes_of_writers(state, application)
             .first()
@@ -107,7 +107,7 @@ pub(crate) fn bind_to_written_files(
 
 /// The node of the application's latest instance, even a removed instance, among the nodes that can run a version.
 fn last_node_of(state: &State, application: &Application, spec: &VersionSpec) -> Option<NodeId> {
-    if !state.supports(Feature::KeptPathNode) {
+    if !state.follows(ReplayRule::KeptPathNode) {
         return None;
     }
 
@@ -157,7 +157,7 @@ pub(crate) fn mark_files_lost(change: &mut Transition<'_>, id: NodeId) {
 /// Moves an application to another node, unless it has data on the removed node.
 fn leave_node(change: &mut Transition<'_>, id: ApplicationId, node: NodeId) {
     let has_data = change.state.applications.get(&id).is_some_and(Application::may_have_written);
-    if has_data && change.state.supports(Feature::LostData) {
+    if has_data && change.state.follows(ReplayRule::LostData) {
         mark_directories_lost(change, id, node);
     } else {
         reassign_files(change, id, node);
@@ -189,7 +189,7 @@ pub(crate) fn reassign_files(change: &mut Transition<'_>, id: ApplicationId, los
 
 /// Records that the directories of an application were lost with a node.
 fn mark_directories_lost(change: &mut Transition<'_>, id: ApplicationId, node: NodeId) {
-    let holds_applications = change.state.supports(Feature::RestoreHolds);
+    let holds_applications = change.state.follows(ReplayRule::RestoreHolds);
     let Some(application) = change.application(id) else {
         return;
     };

@@ -1,6 +1,5 @@
 //! The authority that signs certificates automatically.
 
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -31,8 +30,6 @@ pub struct RecordAccount {
 }
 
 impl LogCommand for SetAuthority {
-    const NEEDS: Option<Feature> = Some(Feature::Certificates);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.authority {
             Some(Authority::Acme(acme)) => {
@@ -74,8 +71,6 @@ impl LogCommand for SetAuthority {
 }
 
 impl LogCommand for RecordAccount {
-    const NEEDS: Option<Feature> = Some(Feature::Certificates);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

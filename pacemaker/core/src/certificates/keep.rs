@@ -1,6 +1,5 @@
 //! Adding and removing certificates.
 
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -63,8 +62,6 @@ pub struct RecordCertificateFailure {
 }
 
 impl LogCommand for KeepCertificate {
-    const NEEDS: Option<Feature> = Some(Feature::Certificates);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         // Certificates from the authority are renewed automatically, and have no author.
         let names: Vec<&str> = self.certificate.names.iter().map(String::as_str).collect();
@@ -113,8 +110,6 @@ impl LogCommand for KeepCertificate {
 }
 
 impl LogCommand for RemoveCertificate {
-    const NEEDS: Option<Feature> = Some(Feature::Certificates);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the certificate of `{}`", self.name);
         Some(AuditMessage::cluster(text))
@@ -138,8 +133,6 @@ impl LogCommand for RemoveCertificate {
 }
 
 impl LogCommand for RenewEarly {
-    const NEEDS: Option<Feature> = Some(Feature::EarlyRenewals);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -156,10 +149,6 @@ impl LogCommand for RenewEarly {
 }
 
 impl LogCommand for RecordCertificateFailure {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.limited_at.is_some() { Feature::CertificateLimits } else { Feature::Certificates })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

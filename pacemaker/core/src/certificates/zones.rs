@@ -1,7 +1,6 @@
 //! The DNS zones in which the cluster creates the records that wildcard certificates need.
 
 use common::id::HostPattern;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::DNS_ZONES_MAX;
@@ -21,8 +20,6 @@ pub struct SetDnsZone {
 }
 
 impl LogCommand for SetDnsZone {
-    const NEEDS: Option<Feature> = Some(Feature::DnsProviders);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let name = &self.name;
         Some(AuditMessage::cluster(match &self.zone {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::id::{HostPattern, WorkspaceStub};
 use common::node::NodeDescription;
-use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
@@ -45,8 +44,6 @@ pub struct InitializeCluster {
 }
 
 impl LogCommand for InitializeCluster {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

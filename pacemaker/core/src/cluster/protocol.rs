@@ -1,12 +1,13 @@
 //! Activating a protocol version.
 
 use common::id::ApplicationId;
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::ProtocolVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::buckets;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -20,8 +21,6 @@ pub struct AdoptProtocol {
 }
 
 impl LogCommand for AdoptProtocol {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -34,7 +33,7 @@ impl LogCommand for AdoptProtocol {
 
         change.state.protocol = self.protocol;
         buckets::record_objects_of_backups(change.state);
-        if change.state.supports(Feature::Isolation) {
+        if change.state.follows(ReplayRule::Isolation) {
             // A new mesh makes the nodes report their addresses again, which could not be stored before.
             change.renew_firewalls();
         }

@@ -1,7 +1,6 @@
 //! Adding the commands that users request to the audit log.
 
 use common::id::{ApplicationName, WorkspaceStub};
-use common::protocol::Feature;
 
 use crate::command::Command;
 use crate::limits::CHANGES_MAX;
@@ -9,6 +8,7 @@ use crate::log_command::AuditMessage;
 use crate::lookups::scopes::{deployment_scope, scope_names};
 use crate::records::outcome::{ApplyContext, Outcome};
 use crate::records::users::{Author, Change, Scope};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The entry of a command that has not been applied yet.
@@ -56,7 +56,7 @@ pub(crate) fn record_change(state: &mut State, draft: DraftChange, command: &Com
         change.text = format!("deployed release {version}{}", change.text);
     }
 
-    if state.supports(Feature::ApplicationAudit)
+    if state.follows(ReplayRule::ApplicationAudit)
         && change.application.is_none()
         && let Some((stub, name)) = creates
     {

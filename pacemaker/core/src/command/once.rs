@@ -21,7 +21,7 @@ pub struct Once {
     pub key: String,
     /// The command to apply the first time.
     pub command: Box<Command>,
-    /// The proposer's digest of the command's content, from [`Feature::Fingerprints`] on. Programs of different
+    /// The proposer's digest of the command's content, from protocol version 2 on. Programs of different
     /// versions may serialize the same command differently.
     pub fingerprint: Option<Digest>,
     /// The author, from the same protocol version on.
@@ -32,18 +32,7 @@ pub struct Once {
 
 impl LogCommand for Once {
     fn needs(&self) -> Option<Feature> {
-        let Self {
-            key: _,
-            command,
-            fingerprint,
-            // The author is left out until every program supports it.
-            by: _,
-            story,
-        } = self;
-
-        let fingerprints = fingerprint.is_some().then_some(Feature::Fingerprints);
-        let stories = story.is_some().then_some(Feature::JobStories);
-        Feature::newest([fingerprints, stories, command.needs()])
+        self.command.needs()
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

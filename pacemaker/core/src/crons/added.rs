@@ -2,7 +2,6 @@
 
 use common::application::{CronKey, CronSpec, InstanceTypeSpec};
 use common::id::{ApplicationId, InstanceTypeName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::crons::specs::cron_spec;
@@ -27,8 +26,6 @@ pub struct AddCron {
 }
 
 impl LogCommand for AddCron {
-    const NEEDS: Option<Feature> = Some(Feature::AddedCrons);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let spec = &self.spec;
         // Leave out the query, because it may contain a key.
@@ -103,8 +100,6 @@ pub struct RemoveCron {
 }
 
 impl LogCommand for RemoveCron {
-    const NEEDS: Option<Feature> = Some(Feature::AddedCrons);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cron `{}`", self.cron);
         Some(AuditMessage::application(self.application, text))

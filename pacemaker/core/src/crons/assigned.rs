@@ -11,7 +11,6 @@
 
 use common::id::{ApplicationId, InstanceId, NodeId, RunId};
 use common::node::Role;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +22,7 @@ use crate::records::applications::Application;
 use crate::records::crons::decision::{CronGrant, CronResult};
 use crate::records::crons::{CronCommand, CronRun, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -40,8 +40,6 @@ pub struct AssignCronCommand {
 }
 
 impl LogCommand for AssignCronCommand {
-    const NEEDS: Option<Feature> = Some(Feature::CronCommands);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -123,7 +121,7 @@ pub(crate) fn abort_commands(change: &mut Transition<'_>, id: ApplicationId, rea
     let Some(application) = state.applications.get(&id) else {
         return;
     };
-    if !state.supports(Feature::CronCommands) {
+    if !state.follows(ReplayRule::CronCommands) {
         return;
     }
 

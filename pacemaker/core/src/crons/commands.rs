@@ -2,7 +2,6 @@
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, RunId};
-use common::protocol::Feature;
 use common::text::join_or;
 use serde::{Deserialize, Serialize};
 
@@ -28,8 +27,6 @@ pub struct StartCronRun {
 }
 
 impl LogCommand for StartCronRun {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("ran the cron `{}`", self.cron.name);
         Some(AuditMessage::application(self.application, text))
@@ -89,8 +86,6 @@ pub struct AbortCronRun {
 }
 
 impl LogCommand for AbortCronRun {
-    const NEEDS: Option<Feature> = Some(Feature::CronCommands);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let run = state.cron_runs.get(&self.run)?;
         let text = format!("aborted run {} of the cron `{}`", run.id, run.cron.name);
@@ -126,8 +121,6 @@ pub struct SuspendCron {
 }
 
 impl LogCommand for SuspendCron {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("suspended the cron `{}`", self.cron.name);
         Some(AuditMessage::application(self.application, text))
@@ -167,8 +160,6 @@ pub struct ResumeCron {
 }
 
 impl LogCommand for ResumeCron {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("resumed the cron `{}`", self.cron.name);
         Some(AuditMessage::application(self.application, text))

@@ -5,7 +5,6 @@
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -38,8 +37,6 @@ pub struct DecideCrons {
 }
 
 impl LogCommand for DecideCrons {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -1,7 +1,6 @@
 //! Reports of attempts by the pacemakers that made them.
 
 use common::id::{ApplicationId, NodeId, RunId};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::crons::runs::{AttemptEnd, end_attempt};
@@ -24,8 +23,6 @@ pub struct ReportCronRuns {
 }
 
 impl LogCommand for ReportCronRuns {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -100,8 +97,6 @@ pub struct AbandonCronRuns {
 }
 
 impl LogCommand for AbandonCronRuns {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -75,12 +75,7 @@ pub enum ArchiveEvent {
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
-        if *self.event == ArchiveEvent::Discarded {
-            return Some(Feature::PreviewsWithoutBackups);
-        }
-
-        let uses_index = matches!(*self.event, ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_));
-        Some(if uses_index { Feature::ArchiveIndex } else { Feature::Archives })
+        (*self.event == ArchiveEvent::Discarded).then_some(Feature::PreviewsWithoutBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

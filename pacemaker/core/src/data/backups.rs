@@ -27,7 +27,6 @@ use common::api::services::OrderView;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::jobs::{DueOrder, begin_data_job};
@@ -39,6 +38,7 @@ use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -88,16 +88,6 @@ pub enum BackupTask {
 }
 
 impl LogCommand for OrderBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(if matches!(self.task, BackupTask::MakeFor(_)) {
-            Feature::TemporaryBackups
-        } else if matches!(self.task, BackupTask::Import(_)) || self.belongs_to.is_some() {
-            Feature::ReplacedData
-        } else {
-            Feature::Backups
-        })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.task {
             BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
@@ -155,7 +145,7 @@ pub(crate) fn submit_order(change: &mut Transition<'_>, id: ApplicationId, servi
     let requested_by = change.author.clone();
     // Replaced data is kept under the order's number, so a cluster that was recovered from an older copy must not
     // reuse a number. That is why the number is at least the present time.
-    let keeps_replaced = change.state.supports(Feature::ReplacedData);
+    let keeps_replaced = change.state.follows(ReplayRule::ReplacedData);
     let minimum = if keeps_replaced { change.now().0 } else { 0 };
     let kind = match order.task() {
         OrderView::BackUp => JobKind::Backup,
@@ -210,7 +200,7 @@ pub(crate) fn check_restorable(
     application: &Application,
     service: &ServiceName,
 ) -> Result<(), Rejection> {
-    if state.supports(Feature::DataJobs)
+    if state.follows(ReplayRule::DataJobs)
         && let Some(reason) = takeovers::silent_machine(state, application, service)
     {
         return Err(RejectionCode::NotOffered.with(reason));

@@ -4,7 +4,6 @@
 
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::backups_mut;
@@ -38,8 +37,6 @@ pub struct RecordIncompleteRestore {
 }
 
 impl LogCommand for RecordIncompleteRestore {
-    const NEEDS: Option<Feature> = Some(Feature::IncompleteRestores);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -5,7 +5,6 @@
 
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 
 use crate::jobs::lifecycle::add_job;
 use crate::jobs::run::start_steps;
@@ -15,6 +14,7 @@ use crate::records::backups::orders::BackupOrder;
 use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::outcome::Outcome;
 use crate::records::services::ServiceReference;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -88,7 +88,7 @@ pub(super) fn begin_data_job(
     name: &ServiceName,
     order: Option<u64>,
 ) {
-    if !change.state.supports(Feature::DataJobs) {
+    if !change.state.follows(ReplayRule::DataJobs) {
         return;
     }
 

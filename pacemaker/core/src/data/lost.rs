@@ -9,7 +9,6 @@
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName, VersionNumber};
-use common::protocol::Feature;
 
 use crate::applications::files::{reassign_files, touch_owner};
 use crate::data::file_copies;
@@ -20,6 +19,7 @@ use crate::records::applications::Application;
 use crate::records::backups::Backup;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::services::Rotation;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -59,7 +59,7 @@ pub(crate) fn can_replace_lost_data(
 
     let has_new_node = data_owners::lost_directory(state, application, service)
         .is_some_and(|lost| lost.owner.data_node.is_some_and(|node| state.is_node(node)));
-    state.supports(Feature::IncompleteRestores) && source.copy.is_some() && has_new_node
+    state.follows(ReplayRule::IncompleteRestores) && source.copy.is_some() && has_new_node
 }
 
 /// Refuses to replace lost data if no node could take it. Also refuses if a standby has the data, because that
@@ -133,7 +133,7 @@ pub(crate) fn place_lost_data(
         }
     }
 
-    if change.state.supports(Feature::SetAsideCopies) {
+    if change.state.follows(ReplayRule::SetAsideCopies) {
         file_copies::update_set_aside(change, id, |backups| backups.retain(Backup::outlives_live_data));
     }
     if let Some(record) = change.application(application)
@@ -163,7 +163,7 @@ pub(crate) fn clear_loss(change: &mut Transition<'_>, application: ApplicationId
 
     let is_on_managed_server = id != application;
     let has_release_command = record.current_version().is_some_and(|version| version.spec.release.is_some());
-    let needs_release = change.state.supports(Feature::DataJobs)
+    let needs_release = change.state.follows(ReplayRule::DataJobs)
         && is_on_managed_server
         && (!losses::is_restoring(record, service) || has_release_command);
 

@@ -9,7 +9,6 @@
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::{InstanceGoal, InstanceState};
 use common::job::JobKind;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{check_busy, check_idle};
@@ -25,6 +24,7 @@ use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Move;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -40,8 +40,6 @@ pub struct MoveFiles {
 }
 
 impl LogCommand for MoveFiles {
-    const NEEDS: Option<Feature> = Some(Feature::Backups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("moved the service `{}` to node {}", self.service, self.node);
         Some(AuditMessage::application(self.application, text))
@@ -139,7 +137,7 @@ pub fn node_of_data(state: &State, application: ApplicationId, service: &Service
 
 /// Refuses to move a server whose application could not get a release with the new address.
 fn check_can_follow(state: &State, application: &Application, server: &Application) -> Result<(), Rejection> {
-    let is_stuck = state.supports(Feature::LiveMoves)
+    let is_stuck = state.follows(ReplayRule::LiveMoves)
         && server.id != application.id
         && application.data_node.is_some_and(|node| state.is_draining(node))
         && application.current_version().is_some_and(|version| {
@@ -166,7 +164,7 @@ pub(super) fn has_running_instance(state: &State, application: ApplicationId) ->
 
 pub(super) fn order_move(change: &mut Transition<'_>, id: ApplicationId, service: &ServiceName, moves: Move) {
     let requested_by = change.author.clone();
-    let has_one_pass = !change.state.supports(Feature::LiveMoves);
+    let has_one_pass = !change.state.follows(ReplayRule::LiveMoves);
     if let Some(owner) = change.application(id) {
         owner.is_held = has_one_pass;
         let backups = owner.backups.entry(service.clone()).or_default();

@@ -4,7 +4,7 @@ use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceGoal;
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::ProtocolVersion;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,7 @@ use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::Move;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -50,20 +51,6 @@ pub struct RecordBackup {
 }
 
 impl LogCommand for RecordBackup {
-    fn needs(&self) -> Option<Feature> {
-        let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
-        let has_warnings = self.reading.as_ref().is_some_and(|reading| !reading.warnings.is_empty());
-        Some(if has_warnings {
-            Feature::BackupWarnings
-        } else if self.reading.is_some() {
-            Feature::DataJobs
-        } else if is_next_to_live || self.restored_size.is_some() {
-            Feature::ReplacedData
-        } else {
-            Feature::Backups
-        })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -80,7 +67,7 @@ impl LogCommand for RecordBackup {
         }
 
         if let Some(moves) = wanted.moves() {
-            if change.state.supports(Feature::LiveMoves) && self.outcome.is_ok() && !change.state.is_node(moves.to) {
+            if change.state.follows(ReplayRule::LiveMoves) && self.outcome.is_ok() && !change.state.is_node(moves.to) {
                 return Err(stale("the target of the move was removed"));
             }
             self.record_move(change, moves);
@@ -104,7 +91,7 @@ impl LogCommand for RecordBackup {
         };
         end_order(backups, self, now, protocol);
 
-        if protocol.supports(Feature::DataJobs) && is_restore {
+        if ReplayRule::DataJobs.applies_in(protocol) && is_restore {
             self.end_restore(change, &wanted);
         }
         if wanted.is_final_backup()
@@ -131,7 +118,7 @@ impl RecordBackup {
 
     /// The data that the order has restored, if it has succeeded and the protocol version records that.
     fn restored_data(&self, order: &BackupOrder, protocol: ProtocolVersion) -> Option<RestoredData> {
-        if !protocol.supports(Feature::DataJobs) || self.outcome.is_err() {
+        if !ReplayRule::DataJobs.applies_in(protocol) || self.outcome.is_err() {
             return None;
         }
 
@@ -150,7 +137,7 @@ impl RecordBackup {
             || copies::is_dropped(change.state, id, service)
             || order.server_order().is_some();
         if was_missing
-            && change.state.supports(Feature::IndependentRestores)
+            && change.state.follows(ReplayRule::IndependentRestores)
             && let Some(backups) = backups_mut(change, id, service)
         {
             backups.is_dropped = false;
@@ -214,9 +201,9 @@ impl RecordBackup {
         let now = change.now();
         let id = self.application;
 
-        let must_start_first = change.state.supports(Feature::ReplacedData) && !moves.has_arrived;
+        let must_start_first = change.state.follows(ReplayRule::ReplacedData) && !moves.has_arrived;
         if must_start_first && matches!(self.outcome, Ok(None)) {
-            if change.state.supports(Feature::LiveMoves) {
+            if change.state.follows(ReplayRule::LiveMoves) {
                 takeover::record_arrival(change, id, moves);
                 rebind_files(change, id, moves.to, |wanted| wanted.stage = None);
             }
@@ -247,14 +234,14 @@ impl RecordBackup {
             Err(_) if stays_on_target || moves.is_takeover => {}
             Err(_) => {
                 rebind_files(change, id, moves.from, |_| {});
-                if moves.has_arrived && change.state.supports(Feature::LiveMoves) {
+                if moves.has_arrived && change.state.follows(ReplayRule::LiveMoves) {
                     return_to_drained(change, id, moves.from);
                 }
             }
         }
 
         let is_packed = matches!(self.outcome, Ok(Some(_)));
-        let keeps_replaced = change.state.supports(Feature::ReplacedData);
+        let keeps_replaced = change.state.follows(ReplayRule::ReplacedData);
         if let Some(application) = change.application(id)
             && !is_packed
         {
@@ -283,7 +270,7 @@ fn end_order(backups: &mut Backups, result: &RecordBackup, now: Timestamp, proto
         return;
     };
 
-    let keeps_replaced = protocol.supports(Feature::ReplacedData);
+    let keeps_replaced = ReplayRule::ReplacedData.applies_in(protocol);
     let failure = result.outcome.as_ref().err().map(|reason| truncate_message(reason));
     if keeps_replaced && matches!(wanted.kind, OrderKind::BackUp(_)) {
         backups.failure = failure.clone().map(|reason| (now, reason));
@@ -299,7 +286,7 @@ fn end_order(backups: &mut Backups, result: &RecordBackup, now: Timestamp, proto
     let Ok(stored) = result.outcome.clone() else {
         return;
     };
-    if wanted.replaces_data() && protocol.supports(Feature::Protection) {
+    if wanted.replaces_data() && ReplayRule::Protection.applies_in(protocol) {
         backups.replaced_at = Some(now);
     }
     if let Some(restored) = wanted.source().filter(|source| !source.is_stored()) {
@@ -321,7 +308,7 @@ fn end_order(backups: &mut Backups, result: &RecordBackup, now: Timestamp, proto
         OrderKind::Adopt(object) => adopted_at = Some(object.at),
         OrderKind::Copy { source, name } => {
             copy = Some(name);
-            if protocol.supports(Feature::SetAsideCopies) {
+            if ReplayRule::SetAsideCopies.applies_in(protocol) {
                 reading = Some(BackupReadInfo::dated(source.data_time()));
             }
         }

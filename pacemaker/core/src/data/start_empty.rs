@@ -1,7 +1,6 @@
 //! The command that gives up data that was lost with its node. `lost` describes the alternatives.
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::lost::{clear_loss, place_lost_data};
@@ -9,6 +8,7 @@ use crate::data::restores::dropped::recreate_dropped;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{copies, losses};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -22,8 +22,6 @@ pub struct StartEmpty {
 }
 
 impl LogCommand for StartEmpty {
-    const NEEDS: Option<Feature> = Some(Feature::LostData);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("gave up the lost data of `{}`", self.service);
         Some(AuditMessage::application(self.application, text))
@@ -56,7 +54,7 @@ impl LogCommand for StartEmpty {
 impl StartEmpty {
     /// Makes a new backup due. The user has given up on the older ones, often because they cannot be read.
     fn record_time(&self, change: &mut Transition<'_>) {
-        if !change.state.supports(Feature::RestoreHolds) {
+        if !change.state.follows(ReplayRule::RestoreHolds) {
             return;
         }
 

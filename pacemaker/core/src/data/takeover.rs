@@ -2,7 +2,6 @@
 
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::jobs::begin_data_job;
@@ -29,8 +28,6 @@ pub struct TakeOver {
 }
 
 impl LogCommand for TakeOver {
-    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let (owner, _) = data_owners::owner_of_files(state, application, &self.service).ok()?;
@@ -65,8 +62,6 @@ pub struct TakeOverTogether {
 }
 
 impl LogCommand for TakeOverTogether {
-    const NEEDS: Option<Feature> = Some(Feature::AutomaticTakeovers);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let copies: Vec<String> = automatic_takeovers::owners_on(state, application, self.node)

@@ -19,7 +19,6 @@ use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{Server, server};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_busy;
@@ -35,6 +34,7 @@ use crate::records::backups::Backups;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::toolchains::servers;
@@ -81,10 +81,6 @@ pub enum UpgradeOutcome {
 }
 
 impl LogCommand for UpgradeServer {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.to.is_some() { Feature::Toolchains } else { Feature::ServerUpgrades })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.undo { "undid the upgrade of" } else { "upgraded" };
         let text = format!("{verb} the server of `{}`", self.service);
@@ -124,8 +120,6 @@ impl LogCommand for UpgradeServer {
 }
 
 impl LogCommand for RecordUpgrade {
-    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -296,7 +290,7 @@ fn finish_upgrade(change: &mut Transition<'_>, id: ApplicationId, upgrade: &Upgr
 fn record_replaced_data(change: &mut Transition<'_>, server: ApplicationId) {
     let now = change.now();
     if let Some(serves) = change.state.served_by(server).cloned()
-        && change.state.supports(Feature::Protection)
+        && change.state.follows(ReplayRule::Protection)
         && let Some(backups) = backups_mut(change, serves.application, &serves.service)
     {
         backups.replaced_at = Some(now);
@@ -383,7 +377,7 @@ fn find_upgradable_server<'a>(
     let present_major = servers::live_toolchain(managed).and(managed.server_major);
     let keeps_major = |request: &UpgradeServer| request.to.is_none() || request.to == present_major;
     let is_minor =
-        state.supports(Feature::MinorUpdates) && request.is_some_and(|request| !request.undo && keeps_major(request));
+        state.follows(ReplayRule::MinorUpdates) && request.is_some_and(|request| !request.undo && keeps_major(request));
     if is_minor {
         rolling::check_ready_to_roll(managed)?;
     } else if managed.wanted_standby().is_some() {

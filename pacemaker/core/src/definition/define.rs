@@ -6,8 +6,6 @@ use common::api::VersionState;
 use common::api::applications::Observation;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::manifest::overrides::{BUFFER_UPLOADS_KEY, KEEP_WARM_KEY, parse_service_setting};
-use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -73,25 +71,6 @@ pub enum Operation {
 }
 
 impl LogCommand for Define {
-    fn needs(&self) -> Option<Feature> {
-        let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
-        // An older pacemaker cannot read the manifest with an unknown override, whatever its value.
-        let overrides = |key: &str| self.wanted.overrides.values().any(|values| values.contains_key(key));
-        let stops_previous_release = self.wanted.code.as_ref().is_some_and(|code| code.spec.stops_previous_release);
-        let buffers_uploads = self.wanted.types().any(|spec| spec.rules.buffers_uploads);
-        let has_server_settings = self.wanted.used_services().any(|service| !service.settings.is_empty())
-            || self.wanted.overrides.values().flatten().any(|(key, _)| parse_service_setting(key).is_some());
-
-        Feature::newest([
-            Some(Feature::Definitions),
-            Feature::newest(paths.map(|path| Some(path.feature()))),
-            self.observation.is_some().then_some(Feature::FirstStarts),
-            (overrides(KEEP_WARM_KEY) || stops_previous_release).then_some(Feature::OptionalWarmth),
-            (overrides(BUFFER_UPLOADS_KEY) || buffers_uploads).then_some(Feature::BufferedUploads),
-            has_server_settings.then_some(Feature::ServerSettings),
-        ])
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         AuditMessage::named(state, &self.workspace, &self.application, self.describe())
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use common::assignment::PackageReference;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
 use crate::lookups::definitions::definition_of;
 use crate::lookups::previews::preview_source;
 use crate::records::definitions::DeletedApplication;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::toolchains::servers::server_tools;
 use crate::transition::Transition;
@@ -25,14 +25,14 @@ pub(crate) fn deleted_packages(state: &State) -> impl Iterator<Item = &PackageRe
 /// Keeps the definition of an application that is being deleted, unless the platform had created it.
 pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
     let state = &*change.state;
-    if state.supports(Feature::DeletedApplications)
+    if state.follows(ReplayRule::DeletedApplications)
         && let Some(application) = state.applications.get(&id)
         && application.current.is_some()
         && application.serves.is_none()
         && application.copy_of.is_none()
         && preview_source(state, application).is_none()
     {
-        let remembers_servers = state.supports(Feature::DeletedServers);
+        let remembers_servers = state.follows(ReplayRule::DeletedServers);
         let deleted = DeletedApplication {
             workspace: application.workspace,
             name: application.name.clone(),

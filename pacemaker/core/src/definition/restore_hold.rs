@@ -17,7 +17,6 @@ use common::application::ServiceSpec;
 use common::data_ages::{self, DataAge, DataRole};
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::data::restores::switching;
@@ -26,6 +25,7 @@ use crate::limits::CLUSTER_RESTORE_WINDOW;
 use crate::lookups::managed_servers::{self, ServerState};
 use crate::lookups::{losses, service_kinds, services};
 use crate::records::applications::{Application, HoldStage, RestoreHold};
+use crate::replay::ReplayRule;
 use crate::services::outdated::has_outdated_credentials;
 use crate::state::State;
 use crate::transition::Transition;
@@ -33,7 +33,7 @@ use crate::transition::Transition;
 /// Begins, advances or ends the holds of the applications that a command may have affected.
 pub(crate) fn settle_holds(change: &mut Transition<'_>) {
     let state = &*change.state;
-    if !state.supports(Feature::RestoreHolds) {
+    if !state.follows(ReplayRule::RestoreHolds) {
         return;
     }
 

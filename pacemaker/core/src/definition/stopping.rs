@@ -3,7 +3,6 @@
 use common::api::definitions::Stopped;
 use common::id::ApplicationId;
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::crons::{assigned, versions};
@@ -25,8 +24,6 @@ pub struct SetStopped {
 }
 
 impl LogCommand for SetStopped {
-    const NEEDS: Option<Feature> = Some(Feature::Definitions);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(self.application, if self.is_stopped { "stopped" } else { "started" }))
     }

@@ -11,7 +11,6 @@ use common::api::VersionState;
 use common::api::definitions::Stopped;
 use common::id::ApplicationId;
 use common::job::{JobFailure, StepName};
-use common::protocol::Feature;
 
 use crate::crons::versions;
 use crate::data::backups::sets::{BackUpSet, RestoreSet};
@@ -27,6 +26,7 @@ use crate::records::outcome::{Rejection, RejectionCode, wait_until};
 use crate::records::updates::{Update, UpdateStage};
 use crate::releases::versions::{set_version_goal, set_version_state};
 use crate::releases::warm::stop_warm;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -153,7 +153,7 @@ fn add_to_failure(change: &mut Transition<'_>, update: Update, sentence: &str) {
 
 /// Ends an update whose release has become current. The old release stays stopped, because the data has changed.
 pub(crate) fn complete_update(change: &mut Transition<'_>, id: ApplicationId) {
-    let records_sets = change.state.supports(Feature::UpdateSets);
+    let records_sets = change.state.follows(ReplayRule::UpdateSets);
     let Some(application) = change.application(id).filter(|application| application.update.is_some()) else {
         return;
     };

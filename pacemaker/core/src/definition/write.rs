@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::api::documents::DomainDocument;
 use common::id::{HostPattern, InstanceTypeName};
-use common::protocol::Feature;
 use common::rules::Maintenance;
 use common::settings::{Settings, VALUE_MAX_BYTES, VariableName};
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
@@ -26,6 +25,7 @@ use crate::records::notifications::Subscription;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings};
 use crate::records::users::Scope;
+use crate::replay::ReplayRule;
 use crate::repositories::watch::inherit_from;
 use crate::routes::claims::release_claims;
 use crate::routes::domains::check_domain;
@@ -182,7 +182,7 @@ pub(super) fn write_definition(
 ) {
     let id = defined.id;
     let index = change.index();
-    let remembers_commits = change.state.supports(Feature::HeldCommits);
+    let remembers_commits = change.state.follows(ReplayRule::HeldCommits);
     if let Some(application) = change.application(id) {
         application.settings = defined.settings;
         application.overrides = defined.overrides;

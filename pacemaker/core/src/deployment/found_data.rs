@@ -6,7 +6,6 @@
 use common::application::keep::{self, KeptPath};
 use common::id::{InstanceId, JobId, NodeId};
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::bind_to_written_files;
@@ -35,8 +34,6 @@ pub struct KeepFoundData {
 }
 
 impl LogCommand for KeepFoundData {
-    const NEEDS: Option<Feature> = Some(Feature::FoundData);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -2,7 +2,6 @@
 
 use common::api::conditions::ConditionView;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -20,8 +19,6 @@ pub struct RecordTrouble {
 }
 
 impl LogCommand for RecordTrouble {
-    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -7,7 +7,6 @@ use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, InstanceTypeName, JobId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use common::rules::BackendProtocol;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +16,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::VersionTarget;
 use crate::records::health::PageCheck;
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -34,8 +34,6 @@ pub struct RecordPages {
 }
 
 impl LogCommand for RecordPages {
-    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -94,7 +92,7 @@ fn needs_page_check(state: &State, target: VersionTarget) -> bool {
 
 /// Adds the comparison to a job that makes a release current for the first time.
 pub(crate) fn begin_page_check(change: &mut Transition<'_>, target: VersionTarget) {
-    if change.state.supports(Feature::ReleaseComparison)
+    if change.state.follows(ReplayRule::ReleaseComparison)
         && needs_page_check(change.state, target)
         && let Some(application) = change.application(target.application)
     {

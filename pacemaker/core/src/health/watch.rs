@@ -3,7 +3,6 @@
 //! Only a switch that compared pages begins a watch, and a rollback compares none. So releases never alternate.
 
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -27,8 +26,6 @@ pub struct FailRelease {
 }
 
 impl LogCommand for FailRelease {
-    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("rolled back release {}", self.watch.version);
         Some(AuditMessage::application(self.application, text))

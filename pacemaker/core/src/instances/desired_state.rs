@@ -5,12 +5,12 @@
 use common::application::InstanceTypeSpec;
 use common::instance::InstanceGoal;
 use common::job::JobKind;
-use common::protocol::Feature;
 
 use crate::instances::desired::{DesiredInstance, DesiredType, must_not_run};
 use crate::instances::ranking::RankedInstances;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::instances::Instance;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The desired state of the instances of one type of one version.
@@ -29,7 +29,7 @@ pub fn desired_type<'a>(
     if let Some(replication) = &application.replication {
         // `data::server_pairs` adds and removes the servers besides the primary.
         // The stopped instance of an earlier release must not compete with them for the data.
-        let is_earlier = state.supports(Feature::MinorUpdates) && application.current != Some(version.number);
+        let is_earlier = state.follows(ReplayRule::MinorUpdates) && application.current != Some(version.number);
         let is_member = |instance: &&Instance| {
             (!is_earlier || instance.wants_process()) && replication.members().any(|node| node == instance.node)
         };
@@ -79,7 +79,7 @@ pub fn is_idle_worker(state: &State, application: &Application, version: &Versio
             && job.is_none_or(|job| job.kind == JobKind::Start || job.version_number != version.number)
     };
 
-    state.supports(Feature::StandaloneSwitch)
+    state.follows(ReplayRule::StandaloneSwitch)
         && spec.standalone
         && !spec.exclusive
         && (application.is_standing_by(version.number) || is_canary())

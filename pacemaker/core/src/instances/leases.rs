@@ -3,13 +3,13 @@
 use common::application::InstanceTypeSpec;
 use common::fence::FENCE_GRACE;
 use common::instance::InstanceState;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use crate::instances::desired::DesiredInstance;
 use crate::instances::desired_state::desired_state;
 use crate::records::applications::Version;
 use crate::records::instances::Instance;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// True for an instance that stops when its node has no contact with any pacemaker.
@@ -27,7 +27,7 @@ pub fn type_of<'a>(state: &'a State, instance: &Instance) -> Option<(&'a Version
 /// True if instances of a type stop when their node has no contact with any pacemaker, so that another node may
 /// start a successor. If a version has directories, no other node has its files, so its instances need no lease.
 pub fn needs_lease(state: &State, version: &Version, spec: &InstanceTypeSpec) -> bool {
-    let has_files = state.supports(Feature::Leases) && version.directories().next().is_some();
+    let has_files = state.follows(ReplayRule::Leases) && version.directories().next().is_some();
     spec.exclusive && (spec.leased || !has_files)
 }
 
@@ -60,7 +60,7 @@ pub fn may_start(state: &State, instance: &Instance) -> bool {
 
     // The servers of a database with a standby fence each other, but servers on the same node share their data.
     if application.replication.is_some() {
-        return !state.supports(Feature::MinorUpdates)
+        return !state.follows(ReplayRule::MinorUpdates)
             || state
                 .instances_of_application(application)
                 .all(|other| other.node != instance.node || other.assigned || other.quiet);

@@ -3,7 +3,6 @@
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};
 use common::instance::InstanceGoal;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::desired::is_met;
@@ -26,8 +25,6 @@ pub struct MoveInstance {
 }
 
 impl LogCommand for MoveInstance {
-    const NEEDS: Option<Feature> = Some(Feature::MovingInstances);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let instance = state.instances.get(&self.instance)?;
         let from = state.describe_node(instance.node);

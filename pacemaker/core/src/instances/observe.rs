@@ -3,13 +3,13 @@
 use common::application::keep::PATHS_MAX;
 use common::id::{Generation, InstanceId, NodeId};
 use common::instance::{Failure, FailureCode, FailureFields, InstanceState, OUTPUT_TAIL_MAX_BYTES};
-use common::protocol::Feature;
 
 use crate::instances::desired::has_no_process;
 use crate::instances::{goals, moving};
 use crate::jobs::failure;
 use crate::records::instances::{Exposure, ObservedState};
 use crate::records::outcome::{Rejection, stale};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
@@ -60,7 +60,7 @@ pub(crate) fn observe(
     change.set_exposure(id, exposure);
 
     // No retry would change the package, so a job that only installs it must not wait.
-    let is_refused = change.state.supports(Feature::RefusedPackages)
+    let is_refused = change.state.follows(ReplayRule::RefusedPackages)
         && failure.as_ref().is_some_and(|failure| failure.code == FailureCode::PackageRefused);
     let has_failed = seen.state == InstanceState::Failed && knows_goal;
     if has_failed && (wants_process || is_refused) {
@@ -95,7 +95,7 @@ pub fn truncate_failure(state: &State, failure: &Failure) -> Failure {
         code: failure.code,
         message: truncate_message(&failure.message),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
-        fields: if state.supports(Feature::FailureFields) {
+        fields: if state.follows(ReplayRule::FailureFields) {
             FailureFields {
                 new_databases: failure
                     .fields

@@ -17,12 +17,12 @@
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::instances::desired::{DesiredInstance, DesiredType, has_no_process, is_met, keeps_failing};
 use crate::lookups::suitable_nodes;
 use crate::records::instances::{Exposure, Instance};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// How many extra instances of a type may be tried on other nodes while some keep crashing.
@@ -71,7 +71,7 @@ impl<'a> RankedInstances<'a> {
     pub(crate) fn new(state: &State, spec: &InstanceTypeSpec, goal: InstanceGoal, assigned: Vec<&'a Instance>) -> Self {
         let mut ranked = Self { settled: Vec::with_capacity(assigned.len()), ..Self::default() };
         let may_replace = goal == InstanceGoal::Running && !spec.exclusive;
-        let replaces_stopping = may_replace && state.supports(Feature::WorkerRollbacks);
+        let replaces_stopping = may_replace && state.follows(ReplayRule::WorkerRollbacks);
         for instance in assigned {
             if instance.seen.state == InstanceState::Lost {
                 ranked.lost.push(instance);

@@ -7,7 +7,6 @@ use common::application::image::Capability;
 use common::id::ApplicationId;
 use common::isolation::Confinement;
 use common::node::Role;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -32,8 +31,6 @@ pub struct ChangeIsolation {
 }
 
 impl LogCommand for ChangeIsolation {
-    const NEEDS: Option<Feature> = Some(Feature::Isolation);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(match self.change {
             IsolationChange::Switch { is_on } => {
@@ -100,8 +97,6 @@ pub struct ContinueIsolation {
 }
 
 impl LogCommand for ContinueIsolation {
-    const NEEDS: Option<Feature> = Some(Feature::Isolation);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let text = "began a restart for a change of the isolation".to_owned();

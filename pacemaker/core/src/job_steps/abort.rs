@@ -2,7 +2,6 @@
 
 use common::id::JobId;
 use common::job::{JobKind, JobState, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::abort::abort_data_job;
@@ -24,8 +23,6 @@ pub struct AbortJob {
 }
 
 impl LogCommand for AbortJob {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = job_scope(state, self.job).unwrap_or(Scope::Cluster);
         let text = format!("aborted job {}", self.job);

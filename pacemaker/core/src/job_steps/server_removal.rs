@@ -2,7 +2,6 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_busy;
@@ -23,8 +22,6 @@ pub struct RemoveServer {
 }
 
 impl LogCommand for RemoveServer {
-    const NEEDS: Option<Feature> = Some(Feature::Services);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

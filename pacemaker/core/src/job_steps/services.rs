@@ -1,7 +1,6 @@
 //! Services are created for a version, and removed with their application.
 
 use common::api::VersionState;
-use common::protocol::Feature;
 
 use crate::data::backups::final_backups::{self, order_final_backups};
 use crate::instances::progress::is_type_settled;
@@ -9,6 +8,7 @@ use crate::job_steps::{StepContext, StepLogic};
 use crate::lookups::losses;
 use crate::records::applications::{Version, VersionGoal, VersionTarget};
 use crate::records::updates::UpdateStage;
+use crate::replay::ReplayRule;
 use crate::services::remember_services;
 use crate::transition::Transition;
 
@@ -17,14 +17,14 @@ pub(crate) struct Provide;
 
 impl StepLogic for Provide {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        if change.state.supports(Feature::Services) {
+        if change.state.follows(ReplayRule::Services) {
             remember_services(change, target);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         // The first protocol version has this step, but creates nothing.
-        if !context.state.supports(Feature::Services) {
+        if !context.state.follows(ReplayRule::Services) {
             return true;
         }
 

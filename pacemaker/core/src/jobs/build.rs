@@ -5,13 +5,13 @@ use common::assignment::PackageReference;
 use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobState, StepName};
-use common::protocol::Feature;
 
 use crate::jobs::failure::job_failure;
 use crate::jobs::lifecycle::{end_and_undo, step_of, target_of, touch_job, unassign_builder};
 use crate::jobs::run::{end_single_step_job, lost_failure};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, stale};
+use crate::replay::ReplayRule;
 use crate::transition::Transition;
 
 /// True while a node has something to run for a job.
@@ -73,7 +73,7 @@ pub(crate) fn finish_build(
     }
 
     let is_release_command = step == Some(StepName::Release);
-    let migrated_at = change.state.supports(Feature::ExclusiveRestores).then_some(change.now());
+    let migrated_at = change.state.follows(ReplayRule::ExclusiveRestores).then_some(change.now());
     unassign_builder(change, id);
     if let Some(version) = change.version(application, number) {
         if is_release_command {
@@ -86,7 +86,7 @@ pub(crate) fn finish_build(
     }
 
     if !is_release_command
-        && change.state.supports(Feature::Builders)
+        && change.state.follows(ReplayRule::Builders)
         && let Some(application) = change.application(application)
     {
         application.last_builder = Some(node);

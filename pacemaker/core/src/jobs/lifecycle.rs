@@ -5,7 +5,6 @@ use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, JobId, VersionId, VersionNumber};
 use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, Step, StepName};
 use common::manifest::service::serverless;
-use common::protocol::Feature;
 use serde_json::Value;
 
 use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
@@ -13,6 +12,7 @@ use crate::records::applications::{Application, Version, VersionGoal, VersionTar
 use crate::records::jobs::{JobRecord, add_backup_step};
 use crate::records::outcome::Outcome;
 use crate::records::updates::{Update, UpdateStage};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -262,7 +262,7 @@ pub(crate) fn is_abortable_when_current(state: &State, record: &JobRecord) -> bo
     let has_begun_restore =
         record.job.steps.iter().any(|step| step.name == StepName::Restore && step.started.is_some());
     let keeps_release = record.job.kind == JobKind::Start || has_begun_restore;
-    state.supports(Feature::Definitions) && keeps_release
+    state.follows(ReplayRule::Definitions) && keeps_release
 }
 
 /// True if an application's job concerns this version, or all of them.

@@ -10,7 +10,6 @@ use common::api::definitions::Stopped;
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobFailure, JobKind, JobState, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::lifecycle::{add_job, unassign_builder};
@@ -20,6 +19,7 @@ use crate::records::applications::VersionTarget;
 use crate::records::jobs::Run;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Sealed;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -41,8 +41,6 @@ pub struct StartRun {
 }
 
 impl LogCommand for StartRun {
-    const NEEDS: Option<Feature> = Some(Feature::OneOffCommands);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let program = truncate(&self.program, NAME_MAX_CHARACTERS);
         let text = format!("ran `{program}`");
@@ -83,7 +81,7 @@ impl LogCommand for StartRun {
         let is_deleting =
             change.state.running_job(application).is_some_and(|record| record.job.kind == JobKind::Delete);
         let is_node_available = change.state.nodes.get(&self.node).is_some_and(|node| {
-            let runs_while_draining = change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands();
+            let runs_while_draining = change.state.follows(ReplayRule::CommandsDuringDrains) && node.takes_commands();
             node.takes_instances() || runs_while_draining
         });
         if !application.versions.contains_key(&version) || is_deleting || !is_node_available {
@@ -116,7 +114,7 @@ pub(super) fn lost_failure() -> Failure {
 
 /// Makes the next release stay on the node where a command in a failed release may write files.
 fn bind_files_of_run(change: &mut Transition<'_>, target: VersionTarget) {
-    if change.state.supports(Feature::FailedReleases)
+    if change.state.follows(ReplayRule::FailedReleases)
         && let Some(application) = change.application(target.application)
         && let Some(version) = application.versions.get(&target.version)
     {

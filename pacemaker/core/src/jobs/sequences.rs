@@ -3,9 +3,10 @@
 use common::api::VersionState;
 use common::application::VersionSpec;
 use common::job::StepName;
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::ProtocolVersion;
 
 use crate::records::applications::Version;
+use crate::replay::ReplayRule;
 
 /// From a package to running instances.
 pub(crate) const STARTING_STEPS: [StepName; 4] =
@@ -21,7 +22,7 @@ pub(crate) fn switching_steps() -> Vec<StepName> {
 
 /// The steps of a deployment.
 pub(crate) fn steps_of_deployment(spec: &VersionSpec, promote: bool, protocol: ProtocolVersion) -> Vec<StepName> {
-    let has_idle_steps = !protocol.supports(Feature::ShortJobs);
+    let has_idle_steps = !ReplayRule::ShortJobs.applies_in(protocol);
     let mut steps = Vec::new();
     if has_idle_steps {
         steps.extend([StepName::Source, StepName::Manifest]);
@@ -51,7 +52,7 @@ pub(crate) fn steps_of_deployment(spec: &VersionSpec, promote: bool, protocol: P
 
 /// The steps that start a version. Its services come first if an aborted deployment did not create them.
 pub(crate) fn with_services(version: &Version, protocol: ProtocolVersion, steps: &[StepName]) -> Vec<StepName> {
-    let needs_services = protocol.supports(Feature::Services)
+    let needs_services = ReplayRule::Services.applies_in(protocol)
         && version.state != VersionState::Running
         && version.credentials.is_none()
         && !version.spec.services.is_empty();

@@ -2,7 +2,6 @@
 
 use common::id::JobId;
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -48,8 +47,6 @@ pub struct SetFindings {
 }
 
 impl LogCommand for SetFindings {
-    const NEEDS: Option<Feature> = Some(Feature::JobFindings);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -2,18 +2,18 @@
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 
 use crate::lookups::credentials::all_credentials;
 use crate::lookups::{copies, data_owners, losses, previews, service_kinds};
 use crate::records::applications::{Application, Version};
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::outcome::Rejection;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// True if a service is backed up before it is deleted.
 pub fn needs_final_backup(state: &State, application: ApplicationId, service: &ServiceName) -> bool {
-    state.supports(Feature::TemporaryBackups) && can_back_up(state, application, service)
+    state.follows(ReplayRule::TemporaryBackups) && can_back_up(state, application, service)
 }
 
 /// The services that are backed up before their application is deleted.
@@ -90,5 +90,5 @@ pub(crate) fn needs_backup_first(state: &State, application: &Application, next:
     let wants_backups = next.spec.backs_up || next.spec.images().any(|image| image.is_updated);
     let is_due = is_requested || (has_other_code && wants_backups);
 
-    is_due && state.supports(Feature::SafeUpdates) && !copied_services(state, application).is_empty()
+    is_due && state.follows(ReplayRule::SafeUpdates) && !copied_services(state, application).is_empty()
 }

@@ -10,7 +10,6 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::{ATTACHED, BUCKET, PARAMETERS, PROGRAM, server};
 use common::node::Role;
-use common::protocol::Feature;
 
 use crate::lookups::data_owners;
 use crate::lookups::service_kinds::check_service;
@@ -18,6 +17,7 @@ use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::replication::Replication;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The current copies, and then the copies that can be restored, newest first. A copy that failed its test is last.
@@ -62,7 +62,7 @@ pub(crate) fn default_source(
     service: &ServiceName,
 ) -> Result<Backup, Rejection> {
     let has_lost_directory =
-        state.supports(Feature::DataJobs) && data_owners::lost_directory(state, application, service).is_some();
+        state.follows(ReplayRule::DataJobs) && data_owners::lost_directory(state, application, service).is_some();
     let is_lost = has_lost_directory || is_dropped(state, application.id, service);
     let best =
         if is_lost { copies_of(state, application, service).into_iter().find(DataCopy::is_stored) } else { None };
@@ -173,7 +173,7 @@ pub(crate) fn backup(
         backups_of(state, application, service).into_iter().flat_map(Backups::by_preference).collect();
     let chosen = backups.iter().copied().find(|backup| match number {
         Some(number) => backup.number == number,
-        None => backup.may_be_latest() || !state.supports(Feature::LatestBackups),
+        None => backup.may_be_latest() || !state.follows(ReplayRule::LatestBackups),
     });
 
     if let Some(backup) = chosen

@@ -3,13 +3,13 @@
 use common::application::written::{KEEP, WARN, WRITTEN_FILES};
 use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;
-use common::protocol::Feature;
 use common::suggestions::GENERATION;
 
 use crate::lookups::{migrations, releases};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::Value;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// Refuses new kept paths on a node where none of the instances runs whose files would be carried over.
@@ -71,7 +71,7 @@ pub fn keeps_found_data(state: &State, current: &Version, next: &Version) -> boo
 
 /// True if a switch between two versions follows [the rule](common::application::written) for written files.
 pub fn keeps_written_files(state: &State, current: &Version, next: &Version) -> bool {
-    if !state.supports(Feature::WrittenFiles) {
+    if !state.follows(ReplayRule::WrittenFiles) {
         return false;
     }
 
@@ -111,7 +111,7 @@ pub fn due_search(state: &State, id: JobId) -> Option<(StepName, Vec<(InstanceId
     let needed_steps = [step, StepName::Place, StepName::Promote];
     let is_due = matches!(step, StepName::Release | StepName::Place)
         && needed_steps.iter().all(is_ahead)
-        && state.supports(Feature::FoundData)
+        && state.follows(ReplayRule::FoundData)
         && keeps_found_data(state, current, next)
         && migrations::awaited_restore(state, application).is_none();
     is_due.then(|| (step, last_instances(state, application, current, next)))

@@ -6,11 +6,11 @@ use common::id::{ApplicationId, ServiceName};
 use common::instance::InstanceState;
 use common::job::StepName;
 use common::manifest::service::{Server, runs_in_image};
-use common::protocol::Feature;
 use common::toolchain::Tool;
 
 use crate::lookups::{jobs, losses, suitable_nodes};
 use crate::records::applications::Application;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The state of a managed server.
@@ -96,7 +96,7 @@ pub(crate) fn can_run(state: &State, server: &Server) -> bool {
         return true;
     }
 
-    let is_supported = !runs_in_image(server.shared) || state.supports(Feature::MongoDb);
+    let is_supported = !runs_in_image(server.shared) || state.follows(ReplayRule::MongoDb);
     is_supported
         && state.nodes.values().any(|node| {
             let runtimes = &node.node.description.runtimes;

@@ -6,7 +6,6 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 
 use crate::lookups::{copies, losses};
 use crate::records::applications::{Application, Version};
@@ -15,6 +14,7 @@ use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::procedures::Work;
 use crate::records::services::{BorrowedService, ServiceReference};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The steps in which a release first reaches the data. Some code migrates when its instances start.
@@ -64,7 +64,7 @@ fn deployment_of_other_code<'a>(
     state: &'a State,
     application: &'a Application,
 ) -> Option<(&'a JobRecord, &'a Version)> {
-    if !state.supports(Feature::ExclusiveRestores) || application.serves.is_some() {
+    if !state.follows(ReplayRule::ExclusiveRestores) || application.serves.is_some() {
         return None;
     }
 

@@ -10,6 +10,7 @@ use common::workspace::{PREVIEW_OF, Workspace};
 use crate::records::applications::queries::is_background;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The application that `application` is a preview of.
@@ -38,7 +39,7 @@ pub fn home_workspace<'a>(state: &'a State, application: &Application) -> Option
 
 /// The workspace of the original if `workspace` belongs to a preview, and otherwise `workspace` itself.
 pub fn home_of(state: &State, workspace: WorkspaceId) -> WorkspaceId {
-    if !state.supports(Feature::Previews) {
+    if !state.follows(ReplayRule::Previews) {
         return workspace;
     }
 
@@ -50,7 +51,7 @@ pub fn home_of(state: &State, workspace: WorkspaceId) -> WorkspaceId {
 /// True for a private server, such as a database, that the scrubbing command of a preview may need now.
 pub fn serves_scrub(state: &State, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
     application.stopped == Some(Stopped::Unscrubbed)
-        && state.supports(Feature::PrivateServers)
+        && state.follows(ReplayRule::PrivateServers)
         && state.running_job(application).and_then(JobRecord::step) == Some(StepName::Release)
         && application.is_private_server(version, spec)
 }
@@ -63,7 +64,7 @@ pub(crate) fn runs_although_stopped(
     spec: &InstanceTypeSpec,
 ) -> bool {
     let is_needed = application.stopped == Some(Stopped::Background)
-        && state.supports(Feature::PrivateServers)
+        && state.follows(ReplayRule::PrivateServers)
         && spec.runtime.image().is_some()
         && !is_background(version, spec);
     is_needed || serves_scrub(state, application, version, spec)

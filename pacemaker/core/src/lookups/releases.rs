@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use common::application::image::Readiness;
 use common::digest::Digest;
 use common::id::{ApplicationId, InstanceTypeName};
-use common::protocol::Feature;
 
 use crate::limits::CRONS_MAX;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// Refuses a version that would exceed the number of crons per cell.
@@ -55,7 +55,7 @@ pub(crate) fn describe_current(state: &State, application: ApplicationId) -> Str
 /// The types whose instances a version can take over from the current one.
 pub fn untouched_types(state: &State, current: &Version, next: &Version) -> BTreeSet<InstanceTypeName> {
     let is_restart = next.is_restart();
-    if !state.supports(Feature::UntouchedTypes) || is_restart || !next.has_surroundings_of(current) {
+    if !state.follows(ReplayRule::UntouchedTypes) || is_restart || !next.has_surroundings_of(current) {
         return BTreeSet::new();
     }
 

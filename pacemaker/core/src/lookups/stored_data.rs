@@ -3,11 +3,11 @@
 use common::api::data_copies::CopyKind;
 use common::api::nodes::StoredData;
 use common::id::ServiceName;
-use common::protocol::Feature;
 
 use crate::lookups::copies::copies_of;
 use crate::lookups::data_owners;
 use crate::records::applications::Application;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The command that moves the data of an application to another node.
@@ -23,7 +23,7 @@ pub fn stored_data(state: &State, owner: &Application, directory: &ServiceName) 
     let node = owner.lost.get(directory).map(|lost| lost.node).or(owner.data_node);
     let fallback = copies_of(state, application, service)
         .into_iter()
-        .filter(|copy| copy.kind != CopyKind::Archive || state.supports(Feature::ArchiveIndex))
+        .filter(|copy| copy.kind != CopyKind::Archive || state.follows(ReplayRule::ArchiveIndex))
         .find(|copy| node.is_none_or(|node| copy.survives(node)));
 
     Some(StoredData {

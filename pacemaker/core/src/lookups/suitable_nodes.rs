@@ -10,12 +10,12 @@ use common::id::NodeId;
 use common::manifest::runtime;
 use common::manifest::service::server;
 use common::node::{Node, NodeDescription, NodeState, Role};
-use common::protocol::Feature;
 use common::software;
 use common::toolchain::ToolSpec;
 
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// Nodes that could take a new instance of this type.
@@ -44,7 +44,7 @@ pub fn runtimes(state: &State) -> Vec<RuntimeView> {
     }
 
     // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
-    node_counts.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || state.supports(Feature::Images));
+    node_counts.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || state.follows(ReplayRule::Images));
     node_counts.retain(|(.., version), _| *version != Capability::Toolchains.version() || has_toolchains(state));
 
     node_counts
@@ -368,7 +368,7 @@ pub fn has_toolchains(state: &State) -> bool {
 
 /// A node that can fetch toolchains for its builds.
 pub fn toolchain_builder(state: &State) -> Option<&Node> {
-    if !state.supports(Feature::Toolchains) {
+    if !state.follows(ReplayRule::Toolchains) {
         return None;
     }
 

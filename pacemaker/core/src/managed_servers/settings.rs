@@ -11,7 +11,6 @@
 use common::id::{ApplicationId, JobId, NodeId};
 use common::job::{JobFailure, StepName};
 use common::manifest::service::settings::{AssignedSettings, SettingValues, SettingsProgress};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::lifecycle::end_and_undo;
@@ -45,8 +44,6 @@ pub struct RecordServerSettings {
 }
 
 impl LogCommand for ConfigureServer {
-    const NEEDS: Option<Feature> = Some(Feature::ServerSettings);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -77,8 +74,6 @@ impl LogCommand for ConfigureServer {
 }
 
 impl LogCommand for RecordServerSettings {
-    const NEEDS: Option<Feature> = Some(Feature::ServerSettings);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

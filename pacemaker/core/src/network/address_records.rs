@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -34,8 +33,6 @@ pub struct RecordAddressChange {
 }
 
 impl LogCommand for RecordAddressChange {
-    const NEEDS: Option<Feature> = Some(Feature::PublicAddresses);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let AddressChange { name, address, is_wanted } = &self.change;
         let verb = if *is_wanted { "added" } else { "removed" };

@@ -2,7 +2,6 @@
 
 use common::api::network::NetworkChange;
 use common::network::{self, Network};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -22,8 +21,6 @@ pub struct ChangeNetwork {
 }
 
 impl LogCommand for ChangeNetwork {
-    const NEEDS: Option<Feature> = Some(Feature::Firewall);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let NetworkChange { is_closed, allow, remove, manages_records, is_encrypted } = &self.change;
         let describe_networks = |verb, networks: &[Network]| {

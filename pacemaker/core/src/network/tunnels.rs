@@ -2,7 +2,6 @@
 
 use common::id::NodeId;
 use common::mesh::TunnelStatus;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -20,10 +19,6 @@ pub struct ReportTunnel {
 }
 
 impl LogCommand for ReportTunnel {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.status.addresses.is_empty() { Feature::Tunnels } else { Feature::Isolation })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

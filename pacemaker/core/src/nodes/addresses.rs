@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use common::id::NodeId;
 use common::network;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -23,8 +22,6 @@ pub struct SetPublicAddresses {
 }
 
 impl LogCommand for SetPublicAddresses {
-    const NEEDS: Option<Feature> = Some(Feature::PublicAddresses);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let node = state.describe_node(self.node);
         Some(AuditMessage::cluster(format!(

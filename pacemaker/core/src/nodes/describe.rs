@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use common::id::{ApplicationId, Generation, NodeId};
 use common::network::is_private;
 use common::node::{Node, NodeDescription, NodeState, Role};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::place_lost_files;
@@ -26,10 +25,6 @@ pub struct RegisterNode {
 }
 
 impl LogCommand for RegisterNode {
-    fn needs(&self) -> Option<Feature> {
-        description_feature(&self.description)
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -53,10 +48,6 @@ pub struct DescribeNode {
 }
 
 impl LogCommand for DescribeNode {
-    fn needs(&self) -> Option<Feature> {
-        description_feature(&self.description)
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -193,11 +184,6 @@ pub(crate) fn applications_on(change: &Transition<'_>, node: NodeId) -> BTreeSet
         .filter_map(|instance| change.state.instances.get(instance))
         .map(|instance| instance.application)
         .collect()
-}
-
-/// The newest protocol feature that a description uses.
-pub(super) fn description_feature(description: &NodeDescription) -> Option<Feature> {
-    (!description.builds.is_default()).then_some(Feature::Builders)
 }
 
 /// Checks that a node's description is within the limits of the state.

@@ -4,7 +4,6 @@ use common::id::NodeId;
 use common::instance::InstanceState;
 use common::job::StepName;
 use common::node::Role;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +24,7 @@ use crate::nodes::silence::{self, refresh_node_state};
 use crate::records::jobs::JobRecord;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -36,8 +36,6 @@ pub struct DrainNode {
 }
 
 impl LogCommand for DrainNode {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("drained {}", state.describe_node(self.node));
         Some(AuditMessage::cluster(text))
@@ -57,8 +55,6 @@ pub struct UndrainNode {
 }
 
 impl LogCommand for UndrainNode {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("undrained {}", state.describe_node(self.node));
         Some(AuditMessage::cluster(text))
@@ -81,10 +77,6 @@ pub struct RemoveNode {
 }
 
 impl LogCommand for RemoveNode {
-    fn needs(&self) -> Option<Feature> {
-        self.loses_data.then_some(Feature::LostData)
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let lost_data = match only_copies(state, self.node).len() {
             0 => String::new(),
@@ -100,11 +92,11 @@ impl LogCommand for RemoveNode {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.node;
         check_removal(change.state, id, change.now())?;
-        if change.state.supports(Feature::LostData) && !self.loses_data {
+        if change.state.follows(ReplayRule::LostData) && !self.loses_data {
             check_only_copies(change.state, id)?;
         }
 
-        if change.state.supports(Feature::RecentClusterBackups) {
+        if change.state.follows(ReplayRule::RecentClusterBackups) {
             change.state.was_redundant |= has_redundant_pacemakers(change.state);
         }
         postgres::remove_from_pairs(change, id);
@@ -164,7 +156,7 @@ pub fn check_removal(state: &State, id: NodeId, now: Timestamp) -> Result<(), Re
     let owner_awaiting_rescue = state.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
     if let Some(owner) = owner_awaiting_rescue
         && !state.is_silent(id)
-        && state.supports(Feature::SetAsideCopies)
+        && state.follows(ReplayRule::SetAsideCopies)
     {
         return busy(format!(
             "node {id} ({name}) still has the data of `{}` from before a takeover: \

@@ -13,13 +13,12 @@ use common::api::JOIN_TOKEN_TTL_MAX;
 use common::digest::Digest;
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{JOIN_TOKEN_KEPT, JOIN_TOKENS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::nodes::describe::{self, check_description, check_granted, description_feature};
+use crate::nodes::describe::{self, check_description, check_granted};
 use crate::records::nodes::JoinGrant;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -35,17 +34,12 @@ pub struct CreateJoinToken {
     /// When it expires, in the log's time. With a `ttl`, this is the wall clock's time, for display.
     pub expires: Timestamp,
     /// How long it is valid from now on. If given, this is what counts, from
-    /// [`Feature::JoinTokenLifetime`] on.
+    /// protocol version 2 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Span>,
 }
 
 impl LogCommand for CreateJoinToken {
-    fn needs(&self) -> Option<Feature> {
-        let Self { hash: _, roles: _, expires: _, ttl } = self;
-        ttl.is_some().then_some(Feature::JoinTokenLifetime)
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::access("created a join token"))
     }
@@ -94,10 +88,6 @@ pub struct JoinNode {
 }
 
 impl LogCommand for JoinNode {
-    fn needs(&self) -> Option<Feature> {
-        description_feature(&self.description)
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -1,7 +1,6 @@
 //! Adds the removal of a pacemaker from the Raft group to the audit log.
 
 use common::id::NodeId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -17,8 +16,6 @@ pub struct RecordMemberRemoved {
 }
 
 impl LogCommand for RecordMemberRemoved {
-    const NEEDS: Option<Feature> = Some(Feature::RemovedMembers);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
             "removed the pacemaker of {} from the Raft group",

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use common::id::NodeId;
 use common::node::{Node, NodeState};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::lost::{check_not_restoring, reinstate_data};
@@ -23,8 +22,6 @@ pub struct ReadmitNode {
 }
 
 impl LogCommand for ReadmitNode {
-    const NEEDS: Option<Feature> = Some(Feature::LostData);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("readmitted {}", state.describe_node(self.node));
         Some(AuditMessage::cluster(text))

@@ -2,7 +2,6 @@
 
 use common::assignment::RouterReport;
 use common::id::NodeId;
-use common::protocol::Feature;
 use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
@@ -25,10 +24,6 @@ pub struct RecordRouterPorts {
 }
 
 impl LogCommand for RecordRouterPorts {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.tcp_ports.is_empty() { Feature::RouterPorts } else { Feature::Isolation })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -48,12 +43,12 @@ impl LogCommand for RecordRouterPorts {
 }
 
 impl RecordRouterPorts {
-    /// The command for a router's report, if the state can record its ports, and they have changed.
+    /// The command for a router's report, if its ports have changed.
     pub fn if_new(state: &State, node: NodeId, report: &RouterReport) -> Option<Self> {
         let record = state.nodes.get(&node)?;
         let ports = report.ports?;
-        let tcp_ports = if state.supports(Feature::Isolation) { report.tcp_ports.clone() } else { Vec::new() };
+        let tcp_ports = report.tcp_ports.clone();
         let is_new = record.router_ports != Some(ports) || record.tcp_ports != tcp_ports;
-        (state.supports(Feature::RouterPorts) && is_new).then_some(Self { node, ports, tcp_ports })
+        is_new.then_some(Self { node, ports, tcp_ports })
     }
 }

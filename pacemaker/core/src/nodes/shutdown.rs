@@ -1,7 +1,6 @@
 //! Drains a node whose machine shuts down, until its agent registers again.
 
 use common::id::NodeId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -18,8 +17,6 @@ pub struct DrainForShutdown {
 }
 
 impl LogCommand for DrainForShutdown {
-    const NEEDS: Option<Feature> = Some(Feature::ShutdownDrains);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let node = state.describe_node(self.node);
         let text = format!("drained {node} for a shutdown of its machine");

@@ -1,7 +1,6 @@
 //! Adds the installation of software on a node to the audit log.
 
 use common::id::NodeId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -19,8 +18,6 @@ pub struct RecordInstallation {
 }
 
 impl LogCommand for RecordInstallation {
-    const NEEDS: Option<Feature> = Some(Feature::Software);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
             "installed {} on {}",

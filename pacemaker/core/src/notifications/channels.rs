@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use common::api::notifications::ChannelKind;
 use common::id::ChannelId;
-use common::protocol::Feature;
 use common::rights::UserRole;
 use serde::{Deserialize, Serialize};
 
@@ -24,8 +23,6 @@ use crate::users::rights;
 pub struct AddChannel(pub Subscription);
 
 impl LogCommand for AddChannel {
-    const NEEDS: Option<Feature> = Some(Feature::Notifications);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(audit_message("added", &self.0))
     }
@@ -61,8 +58,6 @@ impl LogCommand for AddChannel {
 pub struct RemoveChannel(pub ChannelId);
 
 impl LogCommand for RemoveChannel {
-    const NEEDS: Option<Feature> = Some(Feature::Notifications);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(audit_message("removed", &state.channel(self.0)?.subscription))
     }
@@ -86,8 +81,6 @@ fn audit_message(verb: &str, subscription: &Subscription) -> AuditMessage {
 pub struct SetMailServer(pub MailServer);
 
 impl LogCommand for SetMailServer {
-    const NEEDS: Option<Feature> = Some(Feature::Notifications);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("set the mail server to {}", self.0.url);
         Some(AuditMessage::cluster(text))
@@ -106,8 +99,6 @@ impl LogCommand for SetMailServer {
 pub struct SetHeartbeat(pub Option<Heartbeat>);
 
 impl LogCommand for SetHeartbeat {
-    const NEEDS: Option<Feature> = Some(Feature::Heartbeat);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.0 {
             Some(heartbeat) => format!("set the heartbeat to {}", heartbeat.receiver),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use common::api::notifications::Notification;
 use common::id::ChannelId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
@@ -27,8 +26,6 @@ pub struct RecordIncidents {
 }
 
 impl LogCommand for RecordIncidents {
-    const NEEDS: Option<Feature> = Some(Feature::Notifications);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -56,8 +53,6 @@ pub struct RecordDelivery {
 }
 
 impl LogCommand for RecordDelivery {
-    const NEEDS: Option<Feature> = Some(Feature::Notifications);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -3,7 +3,6 @@
 
 use common::api::VersionState;
 use common::id::{ApplicationId, ApplicationName, VersionNumber, WorkspaceId};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -28,8 +27,6 @@ pub struct DropVersions {
 }
 
 impl LogCommand for DropVersions {
-    const NEEDS: Option<Feature> = Some(Feature::PackageCleanup);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let is_dropped = self
@@ -83,8 +80,6 @@ pub struct ForgetDeleted {
 }
 
 impl LogCommand for ForgetDeleted {
-    const NEEDS: Option<Feature> = Some(Feature::DeletedApplications);
-
     fn audit(&self, _: &State) -> Option<AuditMessage> {
         let text = format!("forgot the deleted application `{}` to free disk space", self.name);
         Some(AuditMessage::new(Scope::Workspace(self.workspace), text))

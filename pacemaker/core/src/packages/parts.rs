@@ -2,7 +2,6 @@
 
 use common::assignment::PACKAGE_MAX_BYTES;
 use common::parts::{PARTS_MAX, PartList};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::stored::CommitPackage;
@@ -20,8 +19,6 @@ pub struct CommitParts {
 }
 
 impl LogCommand for CommitParts {
-    const NEEDS: Option<Feature> = Some(Feature::PackageParts);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +14,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::protection::budget;
 use crate::records::applications::{PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -30,8 +30,6 @@ pub struct CommitPackage {
 }
 
 impl LogCommand for CommitPackage {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -40,7 +38,7 @@ impl LogCommand for CommitPackage {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let PackageReference { digest, size } = &self.package;
         let now = change.now();
-        let records_uploaders = change.state.supports(Feature::PackageUploaders);
+        let records_uploaders = change.state.follows(ReplayRule::PackageUploaders);
         let packages = &mut change.state.packages;
 
         if let Some(existing) = packages.get(digest)
@@ -85,8 +83,6 @@ pub struct ForgetPackages {
 }
 
 impl LogCommand for ForgetPackages {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -11,7 +11,6 @@ use common::application::keep::{self, KeptPath};
 use common::id::JobId;
 use common::job::{JobFailure, JobState, StepName};
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::define::Define;
@@ -50,8 +49,6 @@ pub enum Remedy {
 }
 
 impl LogCommand for ContinueFirstStart {
-    const NEEDS: Option<Feature> = Some(Feature::FirstStarts);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         match self.remedy.as_ref()? {
             Remedy::Retry(command) => command.audit(state),

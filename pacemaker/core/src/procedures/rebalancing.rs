@@ -5,7 +5,6 @@
 use common::api::moves::InstanceMove;
 use common::id::{JobId, VersionNumber};
 use common::job::{CLUSTER, JobFailure, JobKind, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::moving::{self, MoveInstance, MoveProgress};
@@ -34,8 +33,6 @@ pub struct ContinueRebalancing {
 }
 
 impl LogCommand for Rebalance {
-    const NEEDS: Option<Feature> = Some(Feature::Rebalancing);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster("began to spread the instances evenly"))
     }
@@ -63,8 +60,6 @@ impl ContinueRebalancing {
 }
 
 impl LogCommand for ContinueRebalancing {
-    const NEEDS: Option<Feature> = Some(Feature::Rebalancing);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         self.command()?.audit(state)
     }

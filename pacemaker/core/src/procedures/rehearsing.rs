@@ -71,8 +71,6 @@ pub struct InterruptRehearsal {
 }
 
 impl LogCommand for Rehearse {
-    const NEEDS: Option<Feature> = Some(Feature::Rehearsals);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let subject = self.release.map_or_else(|| "its recovery".to_owned(), |number| format!("release {number}"));
         let text = format!("rehearsed {subject} on a copy of the data{}", describe_command(&self.order));
@@ -224,8 +222,6 @@ impl ContinueRehearsal {
 }
 
 impl LogCommand for InterruptRehearsal {
-    const NEEDS: Option<Feature> = Some(Feature::Rehearsals);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -9,7 +9,6 @@
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::{JobFailure, JobKind, StepName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -42,8 +41,6 @@ pub struct RestoreData {
 }
 
 impl LogCommand for RestoreData {
-    const NEEDS: Option<Feature> = Some(Feature::RestoreJobs);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let service = &self.target.service;
         let source = state.application_argument(self.source.application);

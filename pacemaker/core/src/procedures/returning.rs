@@ -12,7 +12,6 @@ use common::api::backups::BackupSet;
 use common::api::definitions::Stopped;
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::{JobFailure, JobKind, JobState, StepName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -53,8 +52,6 @@ pub struct ReturnToPoint {
 }
 
 impl LogCommand for ReturnToPoint {
-    const NEEDS: Option<Feature> = Some(Feature::WholePoints);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let scope = if self.keeps_data { ", without its data" } else { "" };
         let text = format!("returned to point {}{scope}", self.point);

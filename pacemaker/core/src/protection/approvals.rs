@@ -4,7 +4,6 @@
 //! and a request whose response is a download or a stream works like any other.
 
 use common::digest::Digest;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -49,10 +48,6 @@ pub struct UseApproval {
 }
 
 impl LogCommand for AskApproval {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.request.proposed_approvers.is_some() { Feature::TypedChanges } else { Feature::Protection })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("asked for an approval to {}", self.request.view.action);
         Some(AuditMessage::new(self.request.scope, text))
@@ -81,8 +76,6 @@ impl LogCommand for AskApproval {
 }
 
 impl LogCommand for DecideApproval {
-    const NEEDS: Option<Feature> = Some(Feature::Protection);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let ApprovalRequest { scope, view, .. } =
             state.approvals.requests.iter().find(|request| request.view.number == self.number)?;
@@ -118,8 +111,6 @@ impl LogCommand for DecideApproval {
 }
 
 impl LogCommand for UseApproval {
-    const NEEDS: Option<Feature> = Some(Feature::Protection);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

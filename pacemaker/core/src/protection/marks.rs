@@ -1,12 +1,11 @@
 //! The points of protocol version 5, which refer to a release instead of owning a definition.
 //!
-//! They are made only during an upgrade. Pacemakers of both versions apply these rules, so they never change.
+//! Only old logs have them, so these rules never change.
 
 use std::collections::BTreeMap;
 
 use common::api::protection::ReturnPoint;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -35,8 +34,6 @@ pub struct MarkPoint {
 }
 
 impl LogCommand for MarkPoint {
-    const NEEDS: Option<Feature> = Some(Feature::Protection);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -63,7 +60,7 @@ impl LogCommand for MarkPoint {
 }
 
 /// The point that [`MarkPoint`] would make now. If the plan has a gap, the command makes no point.
-pub fn plan_mark(state: &State, id: ApplicationId, now: Timestamp) -> PointPlan {
+fn plan_mark(state: &State, id: ApplicationId, now: Timestamp) -> PointPlan {
     let Some(application) = state.applications.get(&id) else {
         return PointPlan::default();
     };

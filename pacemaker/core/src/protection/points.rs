@@ -6,7 +6,6 @@
 
 use common::api::protection::ReturnPoint;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups;
@@ -19,6 +18,7 @@ use crate::records::backups::POINT_AUTHOR;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::protection::{OwnedDefinition, WaitingRequest};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -33,8 +33,6 @@ pub struct MakePoint {
 }
 
 impl LogCommand for MakePoint {
-    const NEEDS: Option<Feature> = Some(Feature::WholePoints);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -127,7 +125,7 @@ pub(super) fn back_up_for_point(change: &mut Transition<'_>, id: ApplicationId, 
 
 /// Drops the points that are older than a week, with the definitions and packages that only they have.
 pub(crate) fn expire_points(change: &mut Transition<'_>, id: ApplicationId) {
-    if !change.state.supports(Feature::WholePoints) {
+    if !change.state.follows(ReplayRule::WholePoints) {
         return;
     }
 

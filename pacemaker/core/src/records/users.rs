@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use common::digest::Digest;
 use common::id::{ApplicationId, Generation, TokenId, WorkspaceId, WorkspaceStub};
-use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Timestamp;
@@ -123,11 +122,7 @@ pub struct SecondFactor {
     pub recovery: Vec<Secret>,
 }
 
-impl SecondFactor {
-    pub(crate) const fn feature(&self) -> Feature {
-        if self.recovery.is_empty() { Feature::SecondFactor } else { Feature::RecoveryCodes }
-    }
-}
+impl SecondFactor {}
 
 /// An administrator's invitation to log in for the first time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

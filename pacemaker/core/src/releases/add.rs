@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, VersionNumber};
-use common::protocol::Feature;
 
 use crate::limits::VERSIONS_PER_APPLICATION_MAX;
 use crate::lookups::releases::is_removable;
 use crate::records::applications::{Application, Version, VersionTarget};
+use crate::replay::ReplayRule;
 use crate::routes::claims::release_claims;
 use crate::transition::Transition;
 
@@ -54,7 +54,7 @@ fn prune_versions(change: &mut Transition<'_>, id: ApplicationId) {
             .versions
             .values()
             .filter(|version| version.number != newest && is_removable(application, version))
-            .filter(|version| !protocol.supports(Feature::RetainedServices) || !is_last_user(application, version))
+            .filter(|version| !ReplayRule::RetainedServices.applies_in(protocol) || !is_last_user(application, version))
             .min_by_key(|version| {
                 let is_restart = version.repeats.is_some() && version.change.is_none();
                 (!is_restart, version.number)

@@ -10,7 +10,6 @@
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::JobKind;
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::instances::progress::{Level, has_reached};
@@ -18,12 +17,13 @@ use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Rejection, stale};
 use crate::records::users::PLATFORM;
 use crate::releases::{crashes, versions};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
 /// The version to roll back to, and the reason.
 pub fn due_rollback(state: &State, application: &Application, now: Timestamp) -> Option<(VersionNumber, String)> {
-    if !state.supports(Feature::AutomaticRollbacks) || application.busy_with().is_some() {
+    if !state.follows(ReplayRule::AutomaticRollbacks) || application.busy_with().is_some() {
         return None;
     }
 
@@ -36,7 +36,7 @@ pub fn due_rollback(state: &State, application: &Application, now: Timestamp) ->
     let reason =
         crashes::crash_reason(state, current).or_else(|| crashes::worker_crash_reason(state, current, previous))?;
     let switched = window_end.before(state.settings().watch_window);
-    if state.supports(Feature::CrashingWorkers) && crashes::has_service_failed(state, application, switched) {
+    if state.follows(ReplayRule::CrashingWorkers) && crashes::has_service_failed(state, application, switched) {
         return None;
     }
 
@@ -70,7 +70,7 @@ pub(crate) fn would_reopen(state: &State, current: &Version, earlier: &Version) 
             !current_spec.is_public() || spec.rules.tcp.iter().any(|port| !current_spec.rules.tcp.contains(port))
         })
     };
-    state.supports(Feature::RestrictedRollbacks) && earlier.types().any(|spec| spec.is_public() && is_closed(spec))
+    state.follows(ReplayRule::RestrictedRollbacks) && earlier.types().any(|spec| spec.is_public() && is_closed(spec))
 }
 
 /// Gives a version the login and the addresses that the manifest of the crashing version requires.
@@ -134,7 +134,7 @@ pub(crate) fn roll_back_automatically(
     change.author = previous_actor;
     started?;
 
-    if change.state.supports(Feature::RestrictedRollbacks) {
+    if change.state.follows(ReplayRule::RestrictedRollbacks) {
         keep_restrictions(change, from, target);
     }
     if let Some(version) = change.version(target.application, from) {

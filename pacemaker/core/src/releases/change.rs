@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceId, WorkspaceStub};
 use common::job::JobKind;
-use common::protocol::Feature;
 use common::settings::{SETTINGS_MAX, SettingRef, Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +16,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings, setting_key};
 use crate::releases::required::missing_settings;
 use crate::releases::restart;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -37,8 +37,6 @@ pub struct ChangeSettings {
 }
 
 impl LogCommand for ChangeSettings {
-    const NEEDS: Option<Feature> = Some(Feature::Settings);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         AuditMessage::named(state, &self.workspace, &self.application, self.describe())
     }
@@ -61,7 +59,7 @@ impl LogCommand for ChangeSettings {
         let may_have_imports = application
             .current_or_newest()
             .is_some_and(|version| !version.imported.is_empty() || version.spec.images().next().is_some());
-        let tracks_imports = state.supports(Feature::Deployments) && may_have_imports;
+        let tracks_imports = state.follows(ReplayRule::Deployments) && may_have_imports;
 
         if settings == *settings_of_application(application) {
             let latest = application.current_or_newest().map(|version| version.number);
@@ -144,7 +142,7 @@ impl ChangeSettings {
     /// Refuses new `settings` that do not fit a release.
     pub fn check_release(&self, state: &State, version: &Version, settings: &Settings<Value>) -> Result<(), Rejection> {
         self.check_types(version)?;
-        if state.supports(Feature::RequiredSettings) {
+        if state.follows(ReplayRule::RequiredSettings) {
             check_still_set(version, settings)?;
         }
         Ok(())
@@ -153,7 +151,7 @@ impl ChangeSettings {
     /// Stores the names of the variables with the release that changes them.
     fn record_changed_variables(&self, change: &mut Transition<'_>, outcome: &Outcome) {
         if let Outcome::Job { application, version, .. } = *outcome
-            && change.state.supports(Feature::TypedChanges)
+            && change.state.follows(ReplayRule::TypedChanges)
             && let Some(version) = change.version(application, version)
         {
             version.changed_variables = self

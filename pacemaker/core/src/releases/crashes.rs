@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::instance::InstanceState;
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::lookups::copies;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::Instance;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -56,7 +56,7 @@ fn type_crash_reason(state: &State, version: &Version, spec: &InstanceTypeSpec) 
 
 /// The last output of the instance that has crashed most often. None if the protocol version cannot store it.
 pub(super) fn crash_output(state: &State, version: &Version) -> Option<String> {
-    if !state.supports(Feature::CrashingWorkers) {
+    if !state.follows(ReplayRule::CrashingWorkers) {
         return None;
     }
 
@@ -66,7 +66,7 @@ pub(super) fn crash_output(state: &State, version: &Version) -> Option<String> {
 
 /// True if no instance of a version was restarted recently.
 pub fn has_stayed_up(state: &State, application: &Application, version: VersionNumber) -> bool {
-    if !state.supports(Feature::RestartsDuringWatch) {
+    if !state.follows(ReplayRule::RestartsDuringWatch) {
         return true;
     }
 
@@ -85,7 +85,7 @@ pub(super) fn has_served_well(version: &Version) -> bool {
 /// Records which types of the current version run well, before a switch stops them.
 pub(crate) fn record_stable_types(change: &mut Transition<'_>, id: ApplicationId) {
     let state = &*change.state;
-    if !state.supports(Feature::CrashingWorkers) {
+    if !state.follows(ReplayRule::CrashingWorkers) {
         return;
     }
     let Some(current) = state.applications.get(&id).and_then(Application::current_version) else { return };

@@ -10,7 +10,6 @@ use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::origin::Origin;
-use common::protocol::Feature;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
@@ -37,8 +36,8 @@ use crate::records::settings::Sealed;
 use crate::records::users::Scope;
 use crate::releases::add::add_version;
 use crate::releases::change::{settings_of_application, settings_to_copy};
-use crate::releases::features::version_feature;
 use crate::releases::required::add_secrets;
+use crate::replay::ReplayRule;
 use crate::routes::claims::check_claims;
 use crate::state::State;
 use crate::transition::Transition;
@@ -82,33 +81,6 @@ pub struct Deploy {
 }
 
 impl LogCommand for Deploy {
-    fn needs(&self) -> Option<Feature> {
-        let Self {
-            workspace: _,
-            spec,
-            manifest: _,
-            source: _,
-            promote: _,
-            cron_key: _,
-            revision,
-            package,
-            origin,
-            settings_of,
-            secrets,
-            backs_up,
-        } = self;
-
-        let needs_revisions = revision.is_some() || package.is_some();
-        Feature::newest([
-            needs_revisions.then_some(Feature::Revisions),
-            origin.is_some().then_some(Feature::Origins),
-            settings_of.is_some().then_some(Feature::PublishedSettings),
-            (!secrets.is_empty()).then_some(Feature::GeneratedSecrets),
-            backs_up.then_some(Feature::SafeUpdates),
-            version_feature(spec),
-        ])
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = deployment_scope(state, &self.workspace, &self.spec.application)?;
         let current_release = match scope {
@@ -257,7 +229,7 @@ impl Deploy {
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
             credentials: None,
-            has_sandbox: change.state.supports(Feature::Sandboxes),
+            has_sandbox: change.state.follows(ReplayRule::Sandboxes),
             settings,
             is_released: false,
             migrated_at: None,
@@ -273,7 +245,7 @@ impl Deploy {
             seeds: latest.map(|version| version.seeds.clone()).unwrap_or_default(),
             stable_types: BTreeSet::new(),
             crash_output: None,
-            is_untried: change.state.supports(Feature::AutomaticRollbacks),
+            is_untried: change.state.follows(ReplayRule::AutomaticRollbacks),
         };
 
         (application, version)

@@ -4,17 +4,17 @@
 //! and goes back with it.
 
 use common::id::InstanceTypeName;
-use common::protocol::Feature;
 
 use crate::applications::checks::{check_instances, wanted_instances};
 use crate::records::applications::{Application, Version};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
 
 /// A version with the quantities that it gets when it becomes current.
 pub(super) fn with_scaled_quantities(state: &State, application: &Application, version: &Version) -> Version {
     let mut scaled = version.clone();
-    if !state.supports(Feature::ScaledRollbacks) || version.is_untried {
+    if !state.follows(ReplayRule::ScaledRollbacks) || version.is_untried {
         return scaled;
     }
 

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionId, VersionNumber};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use common::version_checks::crons_of;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +22,7 @@ use crate::lookups::suitable_nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::releases::add::add_version;
+use crate::replay::ReplayRule;
 use crate::routes::claims::check_claims;
 use crate::state::State;
 use crate::transition::Transition;
@@ -36,8 +36,6 @@ pub struct Restart {
 }
 
 impl LogCommand for Restart {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let before = releases::describe_current(state, self.application);
         let text = format!("restarted{before}");
@@ -109,7 +107,7 @@ fn copy_version(change: &Transition<'_>, application: &Application, version: &Ve
         adopted: BTreeMap::new(),
         stable_types: BTreeSet::new(),
         crash_output: None,
-        is_untried: change.state.supports(Feature::AutomaticRollbacks),
+        is_untried: change.state.follows(ReplayRule::AutomaticRollbacks),
         ..version.clone()
     };
 

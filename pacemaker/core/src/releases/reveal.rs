@@ -1,7 +1,6 @@
 //! Showing the value of one variable to a user, which the audit log records.
 
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::settings::VariableName;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +19,6 @@ pub struct RevealVariable {
 }
 
 impl LogCommand for RevealVariable {
-    const NEEDS: Option<Feature> = Some(Feature::RevealedVariables);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("read the value of `{}`", self.name);
         Some(AuditMessage::application(self.application, text))

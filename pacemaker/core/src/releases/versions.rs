@@ -3,7 +3,6 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{
@@ -18,6 +17,7 @@ use crate::lookups::releases;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::releases::quantities::with_scaled_quantities;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
@@ -38,8 +38,6 @@ impl Rollback {
 }
 
 impl LogCommand for Rollback {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         if let Some(stop) = self.as_canary_stop(state) {
             return stop.audit(state);
@@ -87,8 +85,6 @@ impl LogCommand for Rollback {
 pub struct StartVersion(pub VersionTarget);
 
 impl LogCommand for StartVersion {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("started release {}", self.0.version);
         Some(AuditMessage::application(self.0.application, text))
@@ -120,8 +116,6 @@ impl LogCommand for StartVersion {
 pub struct StopVersion(pub VersionTarget);
 
 impl LogCommand for StopVersion {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("stopped release {}", self.0.version);
         Some(AuditMessage::application(self.0.application, text))
@@ -144,8 +138,6 @@ impl LogCommand for StopVersion {
 pub struct PromoteVersion(pub VersionTarget);
 
 impl LogCommand for PromoteVersion {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let VersionTarget { application, version } = self.0;
         let before = releases::describe_current(state, application);
@@ -163,8 +155,6 @@ impl LogCommand for PromoteVersion {
 pub struct DeregisterVersion(pub VersionTarget);
 
 impl LogCommand for DeregisterVersion {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deregistered release {}", self.0.version);
         Some(AuditMessage::application(self.0.application, text))
@@ -221,7 +211,7 @@ pub(super) fn make_current(
 /// True if a promotion is a safe update. A release that already runs has had access to the data, so it is too late.
 fn is_promoted_as_update(state: &State, application: &Application, version: &Version) -> bool {
     let is_first_start = version.is_untried && version.goal != VersionGoal::Running;
-    state.supports(Feature::Rehearsals) && is_first_start && needs_backup_first(state, application, version, false)
+    state.follows(ReplayRule::Rehearsals) && is_first_start && needs_backup_first(state, application, version, false)
 }
 
 pub(super) fn idle_target<'a>(

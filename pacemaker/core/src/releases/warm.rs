@@ -3,7 +3,6 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobKind};
-use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::jobs::lifecycle::is_busy_with;
@@ -11,6 +10,7 @@ use crate::limits::REGISTERED_VERSIONS_KEPT;
 use crate::records::applications::{Application, Switch, VersionGoal, Warm};
 use crate::records::outcome::{Rejection, stale};
 use crate::releases::versions::{set_version_goal, set_version_state};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -36,7 +36,7 @@ fn retirement_of(state: &State, application: &Application, switch: Switch) -> Re
 
     // A rollback to a named release is a promotion.
     let is_rollback = job.is_some_and(|job| job.kind == JobKind::Rollback) || switch.from > Some(switch.to);
-    if is_rollback && state.supports(Feature::WorkerRollbacks) {
+    if is_rollback && state.follows(ReplayRule::WorkerRollbacks) {
         return Retirement::Rejected;
     }
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, InstanceTypeName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{check_instances, check_prepared, version_state, wanted_instances};
@@ -33,8 +32,6 @@ pub struct WeighVersion {
 }
 
 impl LogCommand for WeighVersion {
-    const NEEDS: Option<Feature> = Some(Feature::Rules);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("gave release {} a weight of {}%", self.target.version, self.percent);
         Some(AuditMessage::application(self.target.application, text))
@@ -96,8 +93,6 @@ pub struct FailCanary {
 }
 
 impl LogCommand for FailCanary {
-    const NEEDS: Option<Feature> = Some(Feature::Rules);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
             self.application,

@@ -20,9 +20,10 @@ use crate::limits::{
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
-use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository, Watch};
+use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
 use crate::records::settings::Sealed;
 use crate::releases::change::{add_application, settings_of_application};
+use crate::replay::ReplayRule;
 use crate::repositories::commits;
 use crate::repositories::watch::{inherit_from, is_active, note_fetch};
 use crate::state::State;
@@ -84,23 +85,7 @@ pub struct RecordFetch {
 
 impl LogCommand for ConnectRepository {
     fn needs(&self) -> Option<Feature> {
-        let Some(repository) = &self.repository else {
-            return Some(Feature::Repositories);
-        };
-
-        Some(if repository.requires_pass {
-            Feature::RequiredPasses
-        } else if repository.rehearses {
-            Feature::RehearsedPushes
-        } else if repository.watch != Watch::default() {
-            Feature::RepositoryWatches
-        } else if !repository.folder.is_default() {
-            Feature::RepositoryFolders
-        } else if repository.has_private_previews {
-            Feature::Rules
-        } else {
-            Feature::Repositories
-        })
+        self.repository.as_ref()?.requires_pass.then_some(Feature::RequiredPasses)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -121,7 +106,7 @@ impl LogCommand for ConnectRepository {
         }
 
         let workspace = workspace.id;
-        let supports_held_commits = state.supports(Feature::HeldCommits);
+        let supports_held_commits = state.follows(ReplayRule::HeldCommits);
         let mut repository = self.repository.clone().map(Box::new);
         if let Some(repository) = &mut repository
             && (supports_held_commits || is_active(&repository.watch))
@@ -180,8 +165,6 @@ fn check_text_lengths(repository: &Repository) -> Result<(), Rejection> {
 }
 
 impl LogCommand for RenewRepositoryKeys {
-    const NEEDS: Option<Feature> = Some(Feature::HeldCommits);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = "renewed the credentials of its repository";
         Some(AuditMessage::application(self.application, text))
@@ -202,8 +185,6 @@ impl LogCommand for RenewRepositoryKeys {
 }
 
 impl LogCommand for WantFetch {
-    const NEEDS: Option<Feature> = Some(Feature::Repositories);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = "fetched its repository";
         Some(AuditMessage::application(self.application, text))
@@ -211,7 +192,7 @@ impl LogCommand for WantFetch {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let requested = change.index();
-        let always_looks = change.state.supports(Feature::HeldCommits);
+        let always_looks = change.state.follows(ReplayRule::HeldCommits);
         let name = change.state.find_application(self.application)?.name.clone();
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|application| application.repository.as_mut()) else {
@@ -248,10 +229,6 @@ impl LogCommand for WantFetch {
 }
 
 impl LogCommand for RecordFetch {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.error.is_some() { Feature::FailureFields } else { Feature::Repositories })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -259,7 +236,7 @@ impl LogCommand for RecordFetch {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let ended = change.now();
         let index = change.index();
-        let supports_held_commits = change.state.supports(Feature::HeldCommits);
+        let supports_held_commits = change.state.follows(ReplayRule::HeldCommits);
         let is_held = change.state.supports(Feature::HeldPreviews)
             && self.error.as_ref().is_some_and(|error| error.code == FetchError::PREVIEW_HELD);
         let deployed = change

@@ -8,7 +8,6 @@
 use common::forge::Forge;
 use common::forge::verdict::Verdict;
 use common::id::{ApplicationId, Generation};
-use common::protocol::Feature;
 use common::repository::{FetchError, Fetched};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -53,10 +52,6 @@ pub struct RecordHook {
 }
 
 impl LogCommand for RecordLook {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.findings.is_some() { Feature::HeldCommits } else { Feature::RepositoryWatches })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -156,8 +151,6 @@ pub fn has_seen(application: &Application, commit: &str) -> bool {
 }
 
 impl LogCommand for RecordHook {
-    const NEEDS: Option<Feature> = Some(Feature::RepositoryWatches);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -10,12 +10,12 @@
 use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
-use common::protocol::Feature;
 use common::routing_table::API_LABEL;
 use common::rules::tcp;
 
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::routes::hostnames::{self, cluster_hostnames};
 use crate::state::State;
 use crate::transition::Transition;
@@ -46,7 +46,7 @@ pub(crate) fn check_claims(
 
     for pattern in version.types().flat_map(|instance_type| &instance_type.hostnames) {
         check_wildcard(state, application, pattern)?;
-        if state.supports(Feature::HostnameClaims) {
+        if state.follows(ReplayRule::HostnameClaims) {
             check_parents(state, application, pattern)?;
         }
     }
@@ -85,7 +85,7 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
     let refuse = |reason: String| Err(RejectionCode::HostnameTaken.with(reason));
-    let reserves_hostnames = state.supports(Feature::ReservedHostnames);
+    let reserves_hostnames = state.follows(ReplayRule::ReservedHostnames);
     for hostname in cluster_hostnames(state) {
         let api = format!("{API_LABEL}.{hostname}");
         let is_reserved_for_cluster = reserves_hostnames && (name == hostname || is_under(name, &api));

@@ -4,7 +4,6 @@
 //! links, webhooks and git remotes still use them. Only the names of single versions move at once.
 
 use common::id::{ApplicationId, HostPattern};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CLUSTER_HOSTNAME_MAX_BYTES, OLD_HOSTNAMES_MAX};
@@ -23,8 +22,6 @@ pub struct SetHostname {
 }
 
 impl LogCommand for SetHostname {
-    const NEEDS: Option<Feature> = Some(Feature::ClusterHostnames);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("set the cluster's hostname to `{}`", self.hostname);
         Some(AuditMessage::cluster(text))
@@ -69,8 +66,6 @@ pub struct ForgetHostname {
 }
 
 impl LogCommand for ForgetHostname {
-    const NEEDS: Option<Feature> = Some(Feature::ClusterHostnames);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cluster's former hostname `{}`", self.hostname);
         Some(AuditMessage::cluster(text))

@@ -3,7 +3,6 @@
 //! Domains belong to the application, not to a release, so a rollback keeps them.
 
 use common::id::{ApplicationId, HostPattern, InstanceTypeName};
-use common::protocol::Feature;
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -40,10 +39,6 @@ pub struct RemoveDomain {
 }
 
 impl LogCommand for AddDomain {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.redirect_to.is_some() { Feature::Rules } else { Feature::Domains })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("added the domain `{}`", self.name);
         Some(AuditMessage::application(self.application, text))
@@ -76,8 +71,6 @@ impl LogCommand for AddDomain {
 }
 
 impl LogCommand for RemoveDomain {
-    const NEEDS: Option<Feature> = Some(Feature::Domains);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the domain `{}`", self.name);
         Some(AuditMessage::application(self.application, text))

@@ -3,7 +3,6 @@
 use common::api::rules::RuleChange;
 use common::digest::Digest;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::rules::{Maintenance, NETWORKS_MAX, PAGE_MAX_BYTES, PAGE_STATUSES};
 use common::time::Span;
 use common::url_path::is_unambiguous;
@@ -33,13 +32,6 @@ pub struct ChangeRule {
 }
 
 impl LogCommand for ChangeRule {
-    fn needs(&self) -> Option<Feature> {
-        if matches!(self.change, RuleChange::Block { .. } | RuleChange::Open { .. } | RuleChange::Preflights { .. }) {
-            return Some(Feature::AccessExceptions);
-        }
-        Some(Feature::Rules)
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.change {
             RuleChange::Networks { networks } if networks.is_empty() => "allowed all addresses",

@@ -1,7 +1,6 @@
 //! Records the quantity that automatic scaling has chosen, with its reason. `pacemaker_views::scaling` decides it.
 
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -31,8 +30,6 @@ pub struct Autoscale {
 }
 
 impl LogCommand for Autoscale {
-    const NEEDS: Option<Feature> = Some(Feature::Autoscaling);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

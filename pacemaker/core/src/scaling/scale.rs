@@ -14,6 +14,7 @@ use crate::lookups::rehearsals::running_rehearsal;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::releases::weights;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
@@ -30,8 +31,6 @@ pub struct Scale {
 }
 
 impl LogCommand for Scale {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let version = state.applications.get(&self.application).and_then(|application| application.current_version());
         let changes: Vec<String> = self
@@ -149,7 +148,7 @@ impl Scale {
 
     /// Records the quantities that this command changes, so that a rollback can tell them from those of a manifest.
     fn record_for_rollbacks(&self, change: &mut Transition<'_>) {
-        if !change.state.supports(Feature::ScaledRollbacks) {
+        if !change.state.follows(ReplayRule::ScaledRollbacks) {
             return;
         }
         let Some(application) = change.application(self.application) else { return };

@@ -4,7 +4,6 @@ use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, ServiceName, VersionNumber, WorkspaceStub};
 use common::manifest::extensions::EXTENSIONS;
 use common::manifest::service::{ATTACHED, POSTGRES, server};
-use common::protocol::Feature;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,6 +19,7 @@ use crate::records::definitions::DefinitionUndo;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::{BorrowedService, ServiceReference};
 use crate::releases::change::add_application;
+use crate::replay::ReplayRule;
 use crate::services::renewal::{begin_renewal, idle_current_version};
 use crate::state::State;
 use crate::transition::Transition;
@@ -42,7 +42,7 @@ impl AddService {
     /// If an extension is not allowed, or the service cannot get extensions this way.
     pub fn extended(&self, state: &State, added: &[String]) -> Result<ServiceSpec, Rejection> {
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
-        if !state.supports(Feature::AddedExtensions) {
+        if !state.follows(ReplayRule::AddedExtensions) {
             return refuse("adding extensions needs `pm cluster upgrade` first".to_owned());
         }
 
@@ -76,10 +76,6 @@ impl AddService {
 }
 
 impl LogCommand for AddService {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.service.version.is_some() { Feature::Toolchains } else { Feature::Services })
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let Self { workspace, application, service } = self;
         let plugin = service.plugin.as_str();
@@ -118,7 +114,7 @@ impl LogCommand for AddService {
             let outcome = attach.apply(change)?;
             if let Outcome::Job { job, .. } = outcome
                 && !service.extensions.is_empty()
-                && change.state.supports(Feature::AddedExtensions)
+                && change.state.follows(ReplayRule::AddedExtensions)
                 && let Some(record) = change.job(job)
             {
                 record.undo = Some(Box::new(undo));
@@ -167,8 +163,6 @@ pub struct AttachService {
 }
 
 impl LogCommand for AttachService {
-    const NEEDS: Option<Feature> = Some(Feature::Services);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.service {
             Some(service) => format!("attached the service `{}` (`{}`)", self.name, service.plugin),
@@ -227,7 +221,7 @@ impl AttachService {
         check_service_name(name)?;
 
         if let Some(live) = version.spec.services.iter_mut().find(|live| live.name == *name) {
-            if state.supports(Feature::AddedExtensions) && !service.extensions.is_empty() {
+            if state.follows(ReplayRule::AddedExtensions) && !service.extensions.is_empty() {
                 live.extensions.clone_from(&service.extensions);
                 return Ok((version, format!("with extensions for `{name}`")));
             }
@@ -242,7 +236,7 @@ impl AttachService {
         version.spec.services.push(service.clone());
         // An empty database needs its tables, so release commands run again.
         version.is_released = false;
-        if service.is_directory() && state.supports(Feature::AddedDirectories) {
+        if service.is_directory() && state.follows(ReplayRule::AddedDirectories) {
             // The release is bound again when it is added. It may still name the former node of a detached directory.
             version.pin_to_data_node(None);
         }

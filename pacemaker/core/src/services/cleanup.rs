@@ -2,7 +2,6 @@
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, ServiceName, VersionNumber};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -96,8 +95,6 @@ impl DeleteService {
 }
 
 impl LogCommand for DeleteService {
-    const NEEDS: Option<Feature> = Some(Feature::Services);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted the service `{}` and its data", self.service);
         Some(AuditMessage::application(self.application, text))
@@ -141,13 +138,6 @@ impl LogCommand for DeleteService {
 }
 
 impl LogCommand for RecordCleanup {
-    fn needs(&self) -> Option<Feature> {
-        Some(match self.task {
-            CleanupKind::Discard(_) => Feature::ReplacedData,
-            CleanupKind::Retire(_) | CleanupKind::Remove => Feature::Services,
-        })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -4,7 +4,6 @@ use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::job::{JobKind, StepName};
 use common::manifest::service::{KINDS, PROGRAM, runs_in_image, serverless};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::OFFERS_MAX;
@@ -31,11 +30,6 @@ pub struct ChangeOffer {
 }
 
 impl LogCommand for ChangeOffer {
-    fn needs(&self) -> Option<Feature> {
-        let has_storage = self.offer.as_ref().is_some_and(|offer| offer.storage.is_some());
-        Some(if has_storage { Feature::SharedStorage } else { Feature::Offers })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.offer {
             Some(Offer { storage: Some(storage), .. }) => format!("offered `{}` in {}", self.name, storage.mount_point),

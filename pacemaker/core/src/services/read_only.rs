@@ -6,7 +6,6 @@
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, Generation, ServiceName};
 use common::manifest::service::{ATTACHED, MYSQL, POSTGRES};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -43,8 +42,6 @@ pub struct AttachReadOnly {
 }
 
 impl LogCommand for AddReadOnlyAccount {
-    const NEEDS: Option<Feature> = Some(Feature::ReadOnlyAccounts);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("created the read-only account of `{}`", self.database.service);
         Some(AuditMessage::application(self.database.application, text))
@@ -58,8 +55,6 @@ impl LogCommand for AddReadOnlyAccount {
 }
 
 impl LogCommand for RevokeReadOnlyPassword {
-    const NEEDS: Option<Feature> = Some(Feature::ReadOnlyAccounts);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("revoked the read-only password of `{}`", self.database.service);
         Some(AuditMessage::application(self.database.application, text))
@@ -78,8 +73,6 @@ impl LogCommand for RevokeReadOnlyPassword {
 }
 
 impl LogCommand for AttachReadOnly {
-    const NEEDS: Option<Feature> = Some(Feature::ReadOnlyAccounts);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("attached the service `{}` (read-only)", self.service.name);
         Some(AuditMessage::application(self.application, text))

@@ -4,7 +4,6 @@
 use common::id::{ApplicationId, ServiceName, VersionNumber};
 use common::job::{JobKind, StepName};
 use common::manifest::service::{PROGRAM, runs_in_image};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::check_idle;
@@ -30,8 +29,6 @@ pub struct RenewServices {
 }
 
 impl LogCommand for RenewServices {
-    const NEEDS: Option<Feature> = Some(Feature::Services);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.rotate {
             Some(service) => format!("changed the password of `{service}`"),

@@ -1,17 +1,17 @@
 //! Keeps the firewalls, the isolation and the log drains in the assignments of nodes up to date.
 
 use common::id::{ApplicationId, LogDrainId, NodeId};
-use common::protocol::Feature;
 
 use crate::lookups::suitable_nodes::cannot_isolate;
 use crate::records::log_drains::LogDrain;
+use crate::replay::ReplayRule;
 use crate::transition::Transition;
 
 impl Transition<'_> {
     /// Renews the mesh after a change of nodes or networks, and all assignments unless the ports are open.
     pub(crate) fn renew_firewalls(&mut self) {
         self.renew_isolation();
-        if self.state.supports(Feature::Firewall) {
+        if self.state.follows(ReplayRule::Firewall) {
             self.state.network.generation = self.index();
         }
         if !self.state.has_closed_ports() {

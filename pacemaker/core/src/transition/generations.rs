@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, NodeId};
-use common::protocol::Feature;
 
 use crate::records::applications::Version;
+use crate::replay::ReplayRule;
 use crate::transition::{InstanceBefore, Transition};
 
 impl Transition<'_> {
@@ -60,7 +60,7 @@ impl Transition<'_> {
     /// Marks the packages of changed applications as used.
     pub(crate) fn mark_used_packages(&mut self) {
         let state = &mut *self.state;
-        if !state.supports(Feature::PackageCleanup) {
+        if !state.follows(ReplayRule::PackageCleanup) {
             return;
         }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use common::digest::Digest;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::rights::UserRole;
 use common::routing_table::Route;
 use common::time::Span;
@@ -16,6 +15,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::scopes::describe_scope;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{Grant, Invitation, Provider, Scope, User};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
@@ -40,8 +40,6 @@ pub struct InviteUser {
 }
 
 impl LogCommand for InviteUser {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let with_grant =
             self.grant.map_or_else(String::new, |grant| format!(" with {}", rights::describe_grants(state, &[grant])));
@@ -83,8 +81,6 @@ pub struct RemoveUser {
 }
 
 impl LogCommand for RemoveUser {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let user = state.people.persons.get(&self.person)?;
         let roles = rights::describe_grants(state, &user.grants);
@@ -149,8 +145,6 @@ pub struct SetRole {
 }
 
 impl LogCommand for SetRole {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let users = &state.people;
         let (grantee, grants) = match &self.grantee {
@@ -231,8 +225,6 @@ pub struct SetProvider {
 }
 
 impl LogCommand for SetProvider {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let name =
             |provider: Option<&Provider>| provider.map_or("passwords only", |provider| &provider.issuer).to_owned();
@@ -284,12 +276,12 @@ fn add_grant(state: &State, grants: &mut Vec<Grant>, grant: Grant) -> Result<(),
 
 /// Ends a user's sessions at applications. For a group, ends all sessions, because routers do not know its members.
 fn end_application_sessions(change: &mut Transition<'_>, grantee: &Grantee) {
-    if !change.state.supports(Feature::Rules) {
+    if !change.state.follows(ReplayRule::Rules) {
         return;
     }
 
     change.state.people.revocations = change.state.people.revocations.saturating_add(1);
-    let is_supported = change.state.supports(Feature::RevokedVisitors);
+    let is_supported = change.state.follows(ReplayRule::RevokedVisitors);
     let revoked = &mut change.state.people.revoked_users;
     match grantee {
         Grantee::Person(name) if is_supported => revoked.push(name.to_string()),

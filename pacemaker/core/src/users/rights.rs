@@ -1,11 +1,11 @@
 //! The rights of a user or a token.
 
-use common::protocol::Feature;
 use common::rights::UserRole;
 
 use crate::lookups::previews::preview_source;
 use crate::lookups::scopes::{self, describe_scope};
 use crate::records::users::{Grant, Scope, User};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The name of the bearer of the cluster's first tokens.
@@ -53,7 +53,7 @@ impl Rights {
 pub fn allows(state: &State, rights: &Rights, role: UserRole, scope: Scope) -> bool {
     // Roles for an application also apply to its previews.
     let original = match scope {
-        Scope::Application(id) if state.supports(Feature::Previews) => {
+        Scope::Application(id) if state.follows(ReplayRule::Previews) => {
             state.applications.get(&id).and_then(|application| preview_source(state, application))
         }
         Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,

@@ -2,7 +2,6 @@
 //! module makes sure that each code works once in the whole cluster.
 
 use common::id::TokenId;
-use common::protocol::Feature;
 use common::secret::Secret;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
@@ -27,10 +26,6 @@ pub struct SetSecondFactor {
 }
 
 impl LogCommand for SetSecondFactor {
-    fn needs(&self) -> Option<Feature> {
-        Some(self.factor.as_ref().map_or(Feature::SecondFactor, SecondFactor::feature))
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let setting = if self.factor.is_some() { "on" } else { "off" };
         Some(AuditMessage::access(format!("turned {setting} two-factor authentication for `{}`", self.person)))

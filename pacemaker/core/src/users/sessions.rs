@@ -6,7 +6,6 @@ use std::net::IpAddr;
 
 use common::digest::Digest;
 use common::id::TokenId;
-use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
@@ -71,10 +70,6 @@ pub struct Claims {
 }
 
 impl LogCommand for LogIn {
-    fn needs(&self) -> Option<Feature> {
-        Some(self.code.as_ref().map_or(Feature::Users, SecondFactor::feature))
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut text = format!("set a password for `{}`", self.person);
         let user = state.people.persons.get(&self.person);
@@ -202,8 +197,6 @@ pub struct LogOut {
 }
 
 impl LogCommand for LogOut {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -5,7 +5,6 @@
 
 use common::digest::Digest;
 use common::id::TokenId;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
@@ -35,8 +34,6 @@ pub struct AddSshKey {
 }
 
 impl LogCommand for AddSshKey {
-    const NEEDS: Option<Feature> = Some(Feature::SshKeys);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let fingerprint = &self.fingerprint;
         let user = &self.person;
@@ -88,8 +85,6 @@ pub struct RemoveSshKey {
 }
 
 impl LogCommand for RemoveSshKey {
-    const NEEDS: Option<Feature> = Some(Feature::SshKeys);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let key = state.people.ssh_keys.values().find(|key| key.id == self.key)?;
         let fingerprint = &key.fingerprint;

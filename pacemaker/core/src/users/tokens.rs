@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use common::digest::Digest;
 use common::id::{TokenId, WorkspaceId};
-use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use common::user::UserName;
@@ -64,10 +63,6 @@ impl CreateToken {
 }
 
 impl LogCommand for CreateToken {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.other_workspaces.is_empty() { Feature::Users } else { Feature::TokenWorkspaces })
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut scopes = vec![describe_scope(state, self.scope)];
         scopes.extend(self.other_workspaces.iter().map(|id| describe_scope(state, Scope::Workspace(*id))));
@@ -152,8 +147,6 @@ pub struct RevokeToken {
 }
 
 impl LogCommand for RevokeToken {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let token = state.tokens.values().find(|token| token.id == self.token);
         let name = token.map_or(ADMINISTRATOR, |token| token.name.as_str());
@@ -198,8 +191,6 @@ pub struct RecordTokenUse {
 }
 
 impl LogCommand for RecordTokenUse {
-    const NEEDS: Option<Feature> = Some(Feature::Users);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

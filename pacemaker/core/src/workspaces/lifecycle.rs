@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{WorkspaceId, WorkspaceStub};
-use common::protocol::Feature;
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -27,8 +26,6 @@ pub struct CreateWorkspace {
 }
 
 impl LogCommand for CreateWorkspace {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("created the workspace `{}`", self.stub);
         Some(AuditMessage::cluster(text))
@@ -65,8 +62,6 @@ pub struct DeleteWorkspace {
 }
 
 impl LogCommand for DeleteWorkspace {
-    const NEEDS: Option<Feature> = None;
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted the workspace `{}`", self.workspace);
         Some(AuditMessage::cluster(text))

@@ -10,7 +10,7 @@ use common::application::{SLEEP_MIN, VersionSpec};
 use common::credentials::default_variables;
 use common::credentials::references::{has_reference, reveals_secret};
 use common::id::{ApplicationId, WorkspaceId, WorkspaceStub};
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::ProtocolVersion;
 use common::secret::is_secret_name;
 use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
@@ -22,6 +22,7 @@ use crate::lookups::{previews, service_kinds};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Sealed, Value, check_settings};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::check_tags;
 use crate::transition::Transition;
@@ -37,10 +38,6 @@ pub struct ChangeWorkspace {
 }
 
 impl LogCommand for ChangeWorkspace {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.change.secrets.is_empty() { Feature::WorkspacePolicies } else { Feature::WorkspaceSecrets })
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let WorkspaceChange { tags, variables, policy, secrets } = &self.change;
         let tags = tags.keys().map(|name| format!("the tag `{name}`"));
@@ -89,7 +86,7 @@ impl ChangeWorkspace {
         let revealing = variables
             .iter()
             .find(|(name, value)| value.as_ref().is_some_and(|value| reveals_secret(name.as_str(), value)));
-        if state.supports(Feature::WorkspaceSecrets)
+        if state.follows(ReplayRule::WorkspaceSecrets)
             && let Some((name, _)) = revealing
         {
             return Err(RejectionCode::Invalid.with(visible_secret(name)));
@@ -135,7 +132,7 @@ fn check(Workspace { tags, variables, policy, .. }: &Workspace, protocol: Protoc
 
     let bytes = variables.values().map(String::len).fold(0, usize::saturating_add);
     let secret_variable = variables.iter().find(|(name, value)| {
-        let is_reference = protocol.supports(Feature::WorkspaceSecrets) && has_reference(value);
+        let is_reference = ReplayRule::WorkspaceSecrets.applies_in(protocol) && has_reference(value);
         is_secret_name(name.as_str()) && !is_reference
     });
 

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, VersionNumber, WorkspaceId, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use common::size::ByteSize;
 use common::workspace::WorkspaceLimits;
 use serde::{Deserialize, Serialize};
@@ -31,8 +30,6 @@ pub struct LimitWorkspace {
 }
 
 impl LogCommand for LimitWorkspace {
-    const NEEDS: Option<Feature> = Some(Feature::WorkspaceLimits);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = workspace_scope(state, &self.workspace)?;
         let before = state.workspace_by_stub(&self.workspace).map(|workspace| workspace.limits).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! The registries of workspaces: logins and mirrors for pulling images.
 
 use common::id::WorkspaceStub;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REGISTRIES_PER_WORKSPACE_MAX;
@@ -24,8 +23,6 @@ pub struct SetRegistry {
 }
 
 impl LogCommand for SetRegistry {
-    const NEEDS: Option<Feature> = Some(Feature::Registries);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let verb = if self.registry.is_some() { "added" } else { "removed" };
         let scope = workspace_scope(state, &self.workspace)?;

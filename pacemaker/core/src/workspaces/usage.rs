@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::api::usage::{ApplicationUsage, Consumption};
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -38,8 +37,6 @@ pub struct RecordUsage {
 }
 
 impl LogCommand for RecordUsage {
-    const NEEDS: Option<Feature> = Some(Feature::Usage);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -66,6 +66,7 @@ impl Machine {
                 join_tokens: Vec::new(),
                 founder: None,
             }),
+            Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::PREVIOUS }),
             Command::RegisterNode(RegisterNode { description: node(1, &[Role::Heart, Role::Router]) }),
             Command::RegisterNode(RegisterNode { description: node(2, &[Role::Heart, Role::Router]) }),
             Command::CommitPackage(CommitPackage { package: package("source") }),

@@ -103,13 +103,11 @@ pub(crate) struct World {
 impl World {
     /// A cluster with the given number of nodes, each of which is both a heart and a router.
     pub(crate) fn new(seed: u64, nodes: u64) -> Self {
-        let mut world = Self::with_first_protocol(seed, nodes);
-        world.adopt_protocol();
-        world
+        Self::with_protocol(ProtocolVersion::CURRENT, seed, nodes)
     }
 
-    /// Like `new`, but some pacemaker still has the first protocol version.
-    pub(crate) fn with_first_protocol(seed: u64, nodes: u64) -> Self {
+    /// A cluster as an earlier release has created it.
+    pub(crate) fn with_protocol(protocol: ProtocolVersion, seed: u64, nodes: u64) -> Self {
         let mut world = Self {
             state: State::default(),
             random: Random::new(seed),
@@ -147,6 +145,7 @@ impl World {
                 founder: None,
             }))
             .unwrap();
+        world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
 
         for number in 1..=nodes {
             world.add_node(number, &[Role::Heart, Role::Router]);

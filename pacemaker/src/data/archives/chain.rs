@@ -4,7 +4,6 @@ use std::io;
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -76,8 +75,7 @@ impl BackupRunner {
             return Ok(());
         };
 
-        let fork = if self.supports(Feature::ArchiveIndex) { reader.fork_from(&after.lineage) } else { None };
-        let Some(fork) = fork else {
+        let Some(fork) = reader.fork_from(&after.lineage) else {
             return self.record_event(key, ArchiveEvent::Ended).await;
         };
 

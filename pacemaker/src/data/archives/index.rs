@@ -5,7 +5,6 @@
 
 use std::io;
 
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::data::archives::{self, ArchiveEvent};
 use pacemaker_core::data::backups;
@@ -71,7 +70,7 @@ impl BackupRunner {
 pub(in crate::data) fn index_object(state: &State, (application, service): &ServiceKey) -> Option<(u32, String)> {
     let server = state.applications().get(application)?.servers.get(service)?;
     let bucket = state.buckets().current?;
-    state.supports(Feature::ArchiveIndex).then(|| (bucket, format!("archives/{}/{server}", state.cluster_id())))
+    Some((bucket, format!("archives/{}/{server}", state.cluster_id())))
 }
 
 /// The chains that an index lists; none if it does not exist.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::Span;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
@@ -139,18 +138,8 @@ impl BackupRunner {
         Some(TestRestore { backup: due.backup.number, depth: due.depth, at: replica.now(), took, contents, failure })
     }
 
-    /// False while hearts with an earlier protocol version might get the task, or while the machine is busy and the
-    /// test can wait.
+    /// False while the machine is busy and the test can wait.
     async fn is_good_time(&self, due: &DueTest) -> bool {
-        let feature = if due.backup.place == BackupLocation::Archive {
-            Feature::IndependentRestores
-        } else {
-            Feature::TemporaryBackups
-        };
-        if !self.hearts_support(feature).await {
-            return false;
-        }
-
         let machine = self.machine_of(due.application, &due.service).await;
         // Idle means that half of the processors are free.
         let is_busy = machine.is_some_and(|(load, _)| load.load_milli > u64::from(load.cpus) * 500);

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use common::api::certificates::ROUTERS_NOT_READY;
-use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
@@ -313,10 +312,7 @@ impl CertificateIssuer {
         names
     }
 
-    async fn record_failure(&self, mut failure: RecordCertificateFailure) {
-        if !self.context.read(|state| state.supports(Feature::CertificateLimits)) {
-            failure.limited_at = None;
-        }
+    async fn record_failure(&self, failure: RecordCertificateFailure) {
         if let Err(rejection) = self.propose(Command::RecordCertificateFailure(failure)).await {
             tracing::warn!(%rejection, "could not record why a hostname has no certificate");
         }

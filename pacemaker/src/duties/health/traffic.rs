@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use common::api::statistics::SeriesGrouping;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::statistics::{PeriodMetrics, Window};
 use common::time::Span;
 use node::tls::wall_clock;
@@ -89,8 +88,7 @@ impl Duty for Troubles {
     const POLL_DELAY: Duration = TROUBLE_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), u64)> {
-        let is_due = state.supports(Feature::ReleaseComparison) && !state.instances().is_empty();
-        if is_due { vec![((), 0)] } else { Vec::new() }
+        if state.instances().is_empty() { Vec::new() } else { vec![((), 0)] }
     }
 
     /// Records a new state at once, and new figures once a minute.

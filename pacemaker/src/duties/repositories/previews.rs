@@ -5,20 +5,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceId, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, WorkspaceId, WorkspaceStub};
 use common::job::JobState;
-use common::protocol::Feature;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
-    ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection,
-    SettingChanges, WantFetch,
+    Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection, WantFetch,
 };
 use pacemaker_core::definition::define::Operation;
-use pacemaker_core::lookups::scopes::{deployment_scope, workspace_scope};
+use pacemaker_core::lookups::scopes::workspace_scope;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
-use pacemaker_core::releases::change::{settings_of_application, settings_to_copy};
 use pacemaker_core::repositories::connection;
 use pacemaker_core::{State, protection};
 use pacemaker_views::definition::compile;
@@ -166,18 +163,7 @@ impl Repositories {
         });
         self.propose(command).await?;
 
-        if self.context.read(State::protocol).supports(Feature::Previews) {
-            return self.define_preview(due.application, stub, name).await;
-        }
-
-        let settings = self.context.read(|state| {
-            let is_new = matches!(deployment_scope(state, stub, name), Some(Scope::Workspace(_)));
-            if is_new { settings_to_copy(state, due.application, stub) } else { None }
-        });
-        if let Some(settings) = settings {
-            self.propose(Command::ChangeSettings(settings)).await?;
-        }
-        Ok(())
+        self.define_preview(due.application, stub, name).await
     }
 
     /// Defines a new preview, and waits until its data is scrubbed if it gets any.
@@ -224,20 +210,6 @@ impl Repositories {
         Err(RetryReason::Failed(format!("why: could not prepare the preview, or copy and scrub the data: {reason}")))
     }
 
-    async fn change_settings(
-        &self,
-        stub: &WorkspaceStub,
-        name: &ApplicationName,
-        changes: BTreeMap<Option<InstanceTypeName>, SettingChanges>,
-    ) -> Result<(), RetryReason> {
-        let command = Command::ChangeSettings(ChangeSettings {
-            workspace: stub.clone(),
-            application: name.clone(),
-            changes: changes.into_iter().collect(),
-        });
-        self.propose(command).await.map(drop)
-    }
-
     /// True for a workspace that was made for pull requests of this application.
     pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
         self.context.read(|state| {
@@ -276,18 +248,11 @@ impl Repositories {
                 repository: None,
             });
             self.propose(command).await?;
-        } else if application.versions.is_empty() && self.context.read(State::protocol).supports(Feature::Previews) {
+        } else if application.versions.is_empty() {
             let blank = self
                 .context
                 .read(|state| compile::define(state, stub, &application.name, Definition::default(), Operation::Edit));
             self.propose(Command::Define(blank.map_err(RetryReason::Refused)?)).await?;
-        } else if application.versions.is_empty() {
-            let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-            for setting in settings_of_application(&application).iter() {
-                let type_changes = changes.entry(setting.instance_type.cloned()).or_default();
-                type_changes.insert(setting.name.clone(), None);
-            }
-            self.change_settings(stub, &application.name, changes).await?;
         } else if application.busy_with().is_none() {
             let command = Command::DeleteApplication(DeleteApplication { application: application.id });
             self.propose(command).await?;

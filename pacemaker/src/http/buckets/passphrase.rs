@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use common::api::sessions::PASSWORD_MIN_CHARACTERS;
-use common::protocol::Feature;
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::records::backups::Bucket;
@@ -29,11 +28,10 @@ pub(in crate::http) async fn lock_key(
     }
 
     let current = api.read(|state| state.cluster_backups().key.clone());
-    let supports_encryption = api.read(|state| state.supports(Feature::EncryptedBuckets));
     let sealer = Arc::clone(&api.context.sealer);
     let lock = move || -> io::Result<LockedKey> {
         let mut key = keys::lock(&authority, &passphrase, current)?;
-        if supports_encryption && key.age_file.is_none() {
+        if key.age_file.is_none() {
             key.age_file = Some(keys::age_file(&sealer, &passphrase)?);
         }
         Ok(key)

@@ -10,12 +10,10 @@ use common::digest::Digest;
 use common::id::WorkspaceStub;
 use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES};
 use common::plan::PlanItem;
-use common::protocol::Feature;
 use common::secret::{MASK, texts_to_mask};
 use common::settings::SETTINGS_MAX;
 use common::suggestions::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
 use http::StatusCode;
-use pacemaker_core::State;
 use pacemaker_views::deployment::settings::NewSetting;
 use pacemaker_views::deployment::{CodeSource, DeploymentOptions, DeploymentRequest};
 use pacemaker_views::releases::source::DeployedSource;
@@ -120,7 +118,7 @@ impl Submission {
             checked,
             options: self.options,
             secrets,
-            cron_key: cron_key(api.read(State::protocol).supports(Feature::Sandboxes))?,
+            cron_key: cron_key()?,
         })
     }
 }

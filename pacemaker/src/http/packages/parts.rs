@@ -10,10 +10,7 @@ use common::api::NoQuery;
 use common::api::packages::{PartsSupport, StoredParts};
 use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::node::Role;
 use common::parts::PartList;
-use common::protocol::Feature;
-use pacemaker_core::State;
 use pacemaker_core::command::{Command, CommitParts};
 use pacemaker_core::packages::parts::check_list;
 use pacemaker_views::packages::stored::forbidden_packages;
@@ -23,23 +20,11 @@ use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
-use crate::http::protocol::protocol_of;
 
-/// Says whether every node that may get a package can read parts. A node of unknown version may be an old one.
-pub(super) async fn support(api: Arc<Api>, _: Call) -> ApiResult<PartsSupport> {
-    if !api.read(|state| state.supports(Feature::PackageParts)) {
-        return Ok(PartsSupport { is_supported: false });
-    }
-
-    let reports =
-        api.leader.node_reports().await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
-    let mut hearts = api.read(State::nodes);
-    hearts.retain(|node| node.description.roles.contains(&Role::Heart));
-
-    let is_supported = hearts.iter().all(|node| {
-        protocol_of(&api, Some(&reports), node.id).is_some_and(|protocol| protocol.supports(Feature::PackageParts))
-    });
-    Ok(PartsSupport { is_supported })
+/// Says that every node can read parts.
+// Upgrade from format 7: its `pm` asks before it uploads parts.
+pub(super) async fn support(_: Arc<Api>, _: Call) -> ApiResult<PartsSupport> {
+    Ok(PartsSupport { is_supported: true })
 }
 
 /// Commits a list, unless parts must be uploaded first.

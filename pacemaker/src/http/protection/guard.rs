@@ -11,7 +11,6 @@ use common::api::protection::{ApprovalView, RETURN_POINT};
 use common::api::{IDEMPOTENCY_KEY, ProblemCode};
 use common::digest::Digest;
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use http::HeaderValue;
 use http::header::LOCATION;
 use pacemaker_core::State;
@@ -233,13 +232,12 @@ impl Guard {
             }
             Some(NeededApproval { scope, reason }) => {
                 request.check_presentable()?;
-                let supports_approvers = self.api.read(|state| state.supports(Feature::TypedChanges));
                 let approval_request = ApprovalRequest {
                     view: self.view(request, caller, reason, needs.comparison.unwrap_or_default()),
                     fingerprint: repetition.fingerprint,
                     scope,
                     used_by: None,
-                    proposed_approvers: supports_approvers.then(|| request.proposed_approvers()),
+                    proposed_approvers: Some(request.proposed_approvers()),
                 };
                 return Err(self.ask(approval_request, caller).await?);
             }

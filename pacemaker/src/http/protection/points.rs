@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use common::api::ProblemCode;
 use common::api::protection::RETURN_POINT;
-use common::protocol::Feature;
 use http::HeaderName;
 use http::header::RETRY_AFTER;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, MakePoint, MarkPoint};
+use pacemaker_core::command::{Command, MakePoint};
 use pacemaker_core::limits::WAITING_REQUEST_TTL;
-use pacemaker_core::protection::marks::plan_mark;
-use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointPlan, PointRequest, plan_point};
+use pacemaker_core::protection::plan::{GapHandling, PointPlan, PointRequest, plan_point};
 use pacemaker_views::protection::gaps_of_backups;
 use tokio::time::{Instant, timeout_at};
 
@@ -42,43 +40,22 @@ pub(super) struct PointOutcome {
 }
 
 impl PointMaker<'_> {
-    fn owns_definition(&self) -> bool {
-        self.api.read(|state| state.supports(Feature::WholePoints))
-    }
-
     fn plan(&self) -> PointPlan {
         let now = self.api.replica.now();
-        let owns_definition = self.owns_definition();
         self.api.read(|state| {
-            if owns_definition {
-                let mut plan = plan_point(state, &self.request, now);
-                plan.gaps.extend(gaps_of_backups(state, &self.request, &plan));
-                plan
-            } else {
-                plan_mark(state, self.request.application, now)
-            }
+            let mut plan = plan_point(state, &self.request, now);
+            plan.gaps.extend(gaps_of_backups(state, &self.request, &plan));
+            plan
         })
-    }
-
-    /// False for a change that a point of protocol version 5 could not undo.
-    fn is_useful(&self) -> bool {
-        self.request.depth > PointDepth::Definition || self.owns_definition()
     }
 
     /// The gaps of the point that need an approver.
     pub(super) fn reason_to_wait(&self) -> Option<String> {
-        if !self.is_useful() {
-            return None;
-        }
         self.plan().reasons(GapHandling::Wait)
     }
 
     /// Records the point. Without an approval, it gives up at a gap that needs an approver.
     pub(super) async fn make(&self, is_approved: bool) -> ApiResult<PointOutcome> {
-        if !self.is_useful() {
-            return Ok(PointOutcome::default());
-        }
-
         let mut changes = self.api.replica.changes();
         let deadline = Instant::now() + if self.is_stream { STREAM_BACKUP_WAIT } else { BACKUP_WAIT };
         // The cluster forgets a request that is not noted again in time.
@@ -97,9 +74,9 @@ impl PointMaker<'_> {
 
             if let Some(service) = &plan.busy
                 && plan.to_back_up.is_empty()
-                && (Instant::now() < next_note || !self.owns_definition())
+                && Instant::now() < next_note
             {
-                let wake_at = if self.owns_definition() { deadline.min(next_note) } else { deadline };
+                let wake_at = deadline.min(next_note);
                 if timeout_at(wake_at, changes.changed()).await.is_err() && wake_at == deadline {
                     return Err(pending_failure(&format!(
                         "waiting for a backup of `{service}`, as a point to return to"
@@ -108,7 +85,9 @@ impl PointMaker<'_> {
                 continue;
             }
 
-            match self.api.propose(self.command(&plan)).await {
+            // Until the plan is ready, the command only orders its backups.
+            let before = plan.is_ready().then(|| self.before.clone());
+            match self.api.propose(Command::MakePoint(MakePoint { request: self.request.clone(), before })).await {
                 Ok(_) if plan.is_ready() => {
                     messages.extend(self.api.read(|state| self.describe_undo(state)));
                     return Ok(PointOutcome { messages, gap });
@@ -122,18 +101,6 @@ impl PointMaker<'_> {
             }
             self.api.catch_up().await;
         }
-    }
-
-    /// The command that records the point, or else orders its backups.
-    fn command(&self, plan: &PointPlan) -> Command {
-        let before = plan.is_ready().then(|| self.before.clone());
-        if !self.owns_definition() {
-            let application = self.request.application;
-            return Command::MarkPoint(MarkPoint { application, before });
-        }
-
-        let request = self.request.clone();
-        Command::MakePoint(MakePoint { request, before })
     }
 
     fn describe_undo(&self, state: &State) -> Option<String> {
@@ -153,7 +120,7 @@ impl PointMaker<'_> {
 /// Waits for the backups of all points of a request. If a point were recorded before the other points are ready, the
 /// repeated request would need that point again, with new backups.
 pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> ApiResult<()> {
-    if makers.len() < 2 || makers.iter().any(|maker| maker.is_stream || !maker.owns_definition()) {
+    if makers.len() < 2 || makers.iter().any(|maker| maker.is_stream) {
         return Ok(());
     }
 

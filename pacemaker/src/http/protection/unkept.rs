@@ -15,7 +15,7 @@ use super::points::{BACKUP_WAIT, pending_failure};
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
-use crate::http::keep::check_new_paths;
+use crate::http::keep::check_space;
 use crate::http::written_files::search::search_instances;
 
 /// The files of a protected application that a request reaches, and that its point would lack.
@@ -70,7 +70,7 @@ impl UnkeptFiles {
 }
 
 async fn begin_keeping(api: &Api, command: &KeepPaths) -> ApiResult<Outcome> {
-    check_new_paths(api, Some(command.application), &command.paths).await?;
+    check_space(api, command.application).await?;
 
     let Some(key) = random_key() else {
         return Ok(Outcome::Done);

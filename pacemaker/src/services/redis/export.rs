@@ -6,7 +6,6 @@
 use std::io::{self, Read, Write};
 
 use common::api::backups::BackupWarning;
-use common::protocol::{Feature, ProtocolVersion};
 use pacemaker_raft::thread::spawn_blocking;
 
 use super::rdb::{Record, Snapshot};
@@ -16,9 +15,8 @@ use crate::services::ServiceRequest;
 use crate::services::account::Account;
 use crate::services::transfer::{Export, spawn_writer};
 
-pub(super) async fn export(request: ServiceRequest, protocol: ProtocolVersion) -> io::Result<Export> {
-    // A pacemaker of an earlier protocol version would refuse to restore a backup with functions.
-    let has_functions = request.is_managed && protocol.supports(Feature::RedisFunctions);
+pub(super) async fn export(request: ServiceRequest) -> io::Result<Export> {
+    let has_functions = request.is_managed;
     let hidden_prefix = beside::prefix(&Account::for_request(&request)?);
 
     let snapshot = if request.is_managed {

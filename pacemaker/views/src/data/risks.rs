@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use common::api::data_copies::{CopyKind, DataCopy};
 use common::id::{NodeId, ServiceName};
 use common::node::Role;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly;
@@ -164,9 +163,7 @@ pub fn copy_problems(state: &State, now: Timestamp) -> Vec<String> {
 
     let mut problems = problems_of_services_on_one_node(state);
     problems.extend(problem_of_state(state, now));
-    if let Some(last) = problems.last_mut()
-        && state.supports(Feature::CompleteClusterBackups)
-    {
+    if let Some(last) = problems.last_mut() {
         last.push_str(" To accept this risk, run `pm cluster backup --accept-risk`.");
     }
 

@@ -264,22 +264,19 @@ impl Baseline {
     }
 }
 
-/// Applies commands to a copy of the state. Returns their effects.
+/// Applies a command to a copy of the state. Returns its effects.
 ///
 /// # Errors
-/// The first refusal.
+/// Its refusal.
 pub fn rehearse(
     mut state: State,
-    commands: &[Command],
+    command: &Command,
     now: Timestamp,
     reports: &NodeReports,
 ) -> Result<Rehearsal, Rejection> {
     let mut baselines = Vec::new();
-    let mut outcome = Outcome::Done;
-    for command in commands {
-        Baseline::record(&mut baselines, &state, command);
-        outcome = apply_next(&mut state, command, now)?;
-    }
+    Baseline::record(&mut baselines, &state, command);
+    let outcome = apply_next(&mut state, command, now)?;
 
     let comparison: Vec<Difference> = baselines.iter().flat_map(|baseline| baseline.compare(&state, reports)).collect();
     let Outcome::Job { application, .. } = outcome else {

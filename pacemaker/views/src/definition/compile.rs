@@ -8,7 +8,6 @@ use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key};
 use common::manifest::{self, CheckedManifest, Notice};
-use common::protocol::Feature;
 use common::suggestions::SKIP_IN_PREVIEWS;
 use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use pacemaker_core::State;
@@ -77,9 +76,6 @@ fn compile(
     }
     spec.add_services(&definition.services);
     settings::check_overrides(&spec, &definition.overrides)?;
-    if !state.supports(Feature::Toolchains) {
-        spec.services.iter_mut().for_each(|service| service.version = None);
-    }
 
     let previous_tools: Vec<_> = code.spec.tools().into_iter().cloned().collect();
     toolchains::fit_tools(state, &mut spec, &previous_tools, Inheritance::SamePackage);

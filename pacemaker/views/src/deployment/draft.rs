@@ -2,15 +2,14 @@
 
 use common::api::applications::{Observation, Seeds};
 use common::api::stories::JobStory;
+use common::application::VersionSpec;
 use common::application::image::interpolation::interpolate;
-use common::application::{Limits, VersionSpec};
 use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::Notice;
 use common::plan::PlanItem;
-use common::protocol::{Feature, ProtocolVersion};
 use common::workspace::DEFAULT_WORKSPACE;
 use pacemaker_core::State;
-use pacemaker_core::command::{Deploy, Deployment, Rejection};
+use pacemaker_core::command::{Command, Deploy, Deployment, Rejection};
 use pacemaker_core::definition::write;
 use pacemaker_core::limits::SEEDS_MAX_BYTES;
 use pacemaker_core::lookups::definitions::definition_of;
@@ -20,9 +19,7 @@ use pacemaker_core::records::settings::{Imported, Value};
 use pacemaker_core::workspaces::lifecycle::find_workspace;
 
 use crate::definition::{compile, operations};
-use crate::deployment::{
-    CodeSource, DeploymentError, DeploymentRequest, DerivedDeployment, Surroundings, into_commands,
-};
+use crate::deployment::{CodeSource, DeploymentError, DeploymentRequest, DerivedDeployment, Surroundings};
 use crate::nodes::offers;
 use crate::releases::required::check_required;
 
@@ -134,12 +131,12 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Adapts the release to the nodes, the workspace and the protocol version.
+    /// Adapts the release to the nodes and the workspace.
     pub(super) fn fit_to_cluster(&mut self) {
         let state = self.state;
         let content = &self.request.content;
         let needs_languages = content.package.is_none() || content.has_fetched_languages;
-        if needs_languages && state.supports(Feature::FetchedLanguages) {
+        if needs_languages {
             offers::fetch_missing_languages(state, &mut self.spec);
         }
         if let Some(prepare) = &mut self.spec.prepare {
@@ -147,10 +144,9 @@ impl<'a> Draft<'a> {
         }
 
         self.notices.extend(compile::drop_hostnames(state, &self.request.workspace, &mut self.spec));
-        drop_unsupported(&mut self.spec, state.protocol());
     }
 
-    /// Checks the release, and turns the draft into commands.
+    /// Checks the release, and turns the draft into a command.
     pub(super) fn finish(self) -> Result<DerivedDeployment, Rejection> {
         let state = self.state;
         let request = self.request;
@@ -174,7 +170,7 @@ impl<'a> Draft<'a> {
         };
 
         Ok(DerivedDeployment {
-            commands: into_commands(deployment, state.protocol()),
+            command: Command::Deployment(deployment),
             notices: [request.checked.notices.clone(), self.notices].concat(),
             story,
         })
@@ -183,7 +179,7 @@ impl<'a> Draft<'a> {
     /// The observation that the job ends with: the one that the caller asks for, or a blank one for a planned upload.
     fn observation(&self) -> Option<Observation> {
         let options = &self.request.options;
-        if !options.promote || !self.state.supports(Feature::FirstStarts) {
+        if !options.promote {
             return None;
         }
 
@@ -193,8 +189,6 @@ impl<'a> Draft<'a> {
 
     fn release(&self) -> Deploy {
         let DeploymentRequest { content, options, .. } = self.request;
-        let has_revisions = self.state.supports(Feature::Revisions);
-        let has_origins = self.state.supports(Feature::Origins);
 
         Deploy {
             workspace: self.request.workspace.clone(),
@@ -203,9 +197,9 @@ impl<'a> Draft<'a> {
             source: content.source.clone(),
             promote: options.promote,
             cron_key: Some(self.request.cron_key.clone()),
-            revision: if has_revisions { content.revision.clone() } else { None },
-            package: if has_revisions { content.package.clone() } else { None },
-            origin: if has_origins { content.origin.clone() } else { None },
+            revision: content.revision.clone(),
+            package: content.package.clone(),
+            origin: content.origin.clone(),
             settings_of: options.source.settings_of(),
             secrets: self.request.secrets.clone(),
             backs_up: options.backup,
@@ -236,38 +230,6 @@ fn seeds_within_limit(seeds: &Seeds) -> Seeds {
             bytes <= SEEDS_MAX_BYTES
         })
         .collect()
-}
-
-/// Removes what some pacemakers do not support yet.
-fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
-    spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
-
-    if !protocol.supports(Feature::Toolchains) {
-        for service in &mut spec.services {
-            service.version = None;
-        }
-    }
-
-    if !protocol.supports(Feature::Overlap) {
-        for instance_type in &mut spec.instance_types {
-            instance_type.overlap = None;
-        }
-    }
-
-    if !protocol.supports(Feature::Leases) {
-        // In older protocol versions, every exclusive type has a lease.
-        for instance_type in &mut spec.instance_types {
-            instance_type.leased = false;
-        }
-    }
-
-    if !protocol.supports(Feature::ReleaseCommands) {
-        // The first protocol version accepted these keys, but they had no effect.
-        spec.release = None;
-        for instance_type in &mut spec.instance_types {
-            instance_type.limits = Limits { disk: instance_type.limits.disk, ..Limits::default() };
-        }
-    }
 }
 
 /// How many instances of a type the current version should have. None if it has no such type.

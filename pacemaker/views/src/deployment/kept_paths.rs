@@ -3,9 +3,8 @@
 use common::application::ServiceSpec;
 use common::application::keep::{self, KeptPath};
 use common::assignment::DISK_RESERVE_BYTES;
-use common::id::{ApplicationId, NodeId};
+use common::id::ApplicationId;
 use common::manifest::service::{self, MYSQL, POSTGRES};
-use common::protocol::{Feature, ProtocolVersion};
 use common::size::ByteSize;
 use common::suggestions::PLAN;
 use pacemaker_core::State;
@@ -19,7 +18,6 @@ use crate::deployment::draft::Draft;
 /// The reasons not to keep paths that no user has asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
-    NotUpgraded,
     Database,
     SeveralMachines,
 }
@@ -27,7 +25,6 @@ enum Obstacle {
 impl Obstacle {
     const fn describe(self) -> &'static str {
         match self {
-            Self::NotUpgraded => "some nodes run an older `pm`",
             Self::Database => "the application has a database",
             Self::SeveralMachines => "the application runs on several machines",
         }
@@ -46,9 +43,7 @@ fn check_inheritance(draft: &Draft<'_>) -> Result<(), Rejection> {
     if !draft.request.options.promote {
         return Err(invalid("kept files become volumes only in a safe update: leave out --no-promote".to_owned()));
     }
-    let reports = draft.surroundings.reports;
-    let node = draft.application.data_node;
-    check_hearts_keep(draft.state, reports, Feature::InheritedVolumes, node)
+    Ok(())
 }
 
 /// Keeps the paths of `pm keep`, and the `suggested` paths unless the application is better off without them.
@@ -71,23 +66,16 @@ pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Resul
     }
 
     draft.spec.add_kept_paths(&[draft.wanted.keep.clone(), already_kept].concat()).map_err(refusal)?;
-    if draft.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
-        check_hearts_keep_paths(state, reports, &draft.spec.keep, None)?;
-    }
     check_inheritance(draft)?;
 
     new.retain(|path| !path.is_in(&draft.spec.keep));
-    let protocol = common_protocol(state, reports);
-    if new.iter().any(|path| !protocol.supports(path.feature())) {
-        obstacle = obstacle.or(Some(Obstacle::NotUpgraded));
-    }
     let keeps_new = !new.is_empty() && obstacle.is_none();
     if keeps_new {
         draft.spec.add_kept_paths(&new).map_err(refusal)?;
     }
 
     let had_overlap = draft.application.current_or_newest().is_some_and(|version| version.spec.overlaps_on_uploads());
-    let gets_overlap = is_first && keeps_new && state.supports(Feature::Overlap);
+    let gets_overlap = is_first && keeps_new;
     if had_overlap || gets_overlap {
         draft.spec.allow_overlap_on_uploads();
     }
@@ -116,9 +104,6 @@ fn obstacle(draft: &Draft<'_>) -> Option<Obstacle> {
         [POSTGRES, MYSQL].contains(&service::server(plugin).map_or(plugin, |server| server.shared))
     };
 
-    if !draft.state.supports(Feature::KeptPaths) {
-        return Some(Obstacle::NotUpgraded);
-    }
     if draft.spec.services.iter().any(is_database) || draft.wanted.variables.contains_key("DATABASE_URL") {
         return Some(Obstacle::Database);
     }
@@ -135,51 +120,6 @@ fn describe_decision(draft: &Draft<'_>, new: &[KeptPath], obstacle: Option<Obsta
         return format!("not keeping {paths}, because {}; `pm keep` overrides this", obstacle.describe());
     }
     format!("keeping {paths} from now on, so later releases do not replace the files there: {cost}")
-}
-
-fn live_hearts<'a>(state: &'a State, reports: &'a NodeReports) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
-    reports
-        .hearts
-        .iter()
-        .map(|(node, heart)| (*node, heart.report.protocol))
-        .filter(|(node, _)| !state.is_silent(*node))
-}
-
-/// The newest protocol version that every pacemaker and every live heart has.
-pub fn common_protocol(state: &State, reports: &NodeReports) -> ProtocolVersion {
-    live_hearts(state, reports).map(|(_, protocol)| protocol).fold(state.protocol(), Ord::min)
-}
-
-/// Refuses to keep paths while a live heart lacks a feature. With `only`, no other node counts.
-///
-/// # Errors
-/// Names the node.
-fn check_hearts_keep(
-    state: &State,
-    reports: &NodeReports,
-    feature: Feature,
-    only: Option<NodeId>,
-) -> Result<(), Rejection> {
-    for (node, protocol) in live_hearts(state, reports) {
-        if only.is_none_or(|only| only == node) && !protocol.supports(feature) {
-            return Err(refusal(format!("node {node} runs an older `pm`, which ignores `keep`: upgrade it first")));
-        }
-    }
-    Ok(())
-}
-
-/// Refuses to keep these paths while a live heart lacks the feature that they need.
-///
-/// # Errors
-/// Names the node.
-pub fn check_hearts_keep_paths(
-    state: &State,
-    reports: &NodeReports,
-    paths: &[KeptPath],
-    only: Option<NodeId>,
-) -> Result<(), Rejection> {
-    let feature = Feature::newest(paths.iter().map(|path| Some(path.feature())));
-    check_hearts_keep(state, reports, feature.unwrap_or(Feature::KeptPaths), only)
 }
 
 /// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.

@@ -11,7 +11,6 @@ use common::application::keep::KeptPath;
 use common::credentials::default_variables;
 use common::id::{PluginName, ServiceName};
 use common::manifest::service;
-use common::protocol::Feature;
 use common::suggestions::{LINK_MEDIA, MEDIA, QUEUE_SERVICE, SERVICES_KEY};
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::lookups::services::check_offered_service;
@@ -21,10 +20,6 @@ use crate::services;
 
 /// Adds the suggested services that a new application lacks, and gives the release all services of the definition.
 pub(super) fn add_services(draft: &mut Draft<'_>) {
-    if !draft.state.supports(Feature::Services) {
-        return;
-    }
-
     let missing: Vec<_> =
         draft.request.options.suggested_services.iter().filter(|service| lacks_service(draft, service)).collect();
     for SuggestedService { name, plugin, env, version } in missing {
@@ -32,9 +27,7 @@ pub(super) fn add_services(draft: &mut Draft<'_>) {
         let plugin = managed_plugin_of_queue(draft, name, plugin).unwrap_or_else(|| plugin.clone());
         let mut service = ServiceSpec::new(name.clone(), plugin.clone());
         service.env = env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
-        if draft.state.supports(Feature::Toolchains) {
-            service.version = *version;
-        }
+        service.version = *version;
 
         let has_run = draft.application.current.is_some() || draft.application.previous.is_some();
         let message = if has_run {

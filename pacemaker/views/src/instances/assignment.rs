@@ -12,7 +12,6 @@ use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
 use common::job::StepName;
 use common::manifest::service::settings::SETTINGS_VARIABLE;
-use common::protocol::Feature;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 use common::secret::Secret;
 use common::time::Span;
@@ -382,8 +381,7 @@ fn has_crons(application: &Application, version: &Version) -> bool {
 
 /// True for a managed server whose clients need no gate.
 fn is_reached_directly(state: &State, server: &Application) -> bool {
-    state.supports(Feature::DirectConnections)
-        && server.replication.is_none()
+    server.replication.is_none()
         && server
             .serves
             .as_ref()

@@ -9,7 +9,6 @@ use common::assignment::{HeartReport, InstanceReport};
 use common::id::{InstanceId, NodeId};
 use common::instance::InstanceState;
 use common::node::Role;
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::action::Action;
 use pacemaker_core::instances::desired::has_no_process;
@@ -70,8 +69,8 @@ fn agrees_with_state(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &Hea
             && seen.pid == reported.pid
             && seen.restarts == reported.restarts
             && seen.failure == reported.failure
-            && seen.unready == unready_reason(state, reported)
-            && seen.is_overloaded == is_overloaded(state, report, reported.id)
+            && seen.unready == reported.unready.as_deref().map(truncate_message)
+            && seen.is_overloaded == report.overloaded.contains(&reported.id)
             && seen.unreachable == new_plan.reach.unreachability(state, instance);
         let is_settled = instance.exposure == Exposure::In || instance.quiet;
         is_unchanged && instance.assigned && is_settled
@@ -143,8 +142,8 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         }
         let mut observed = ObservedState::from(instance);
         observed.failure = observed.failure.as_ref().map(|failure| truncate_failure(state, failure));
-        observed.unready = unready_reason(state, instance);
-        observed.is_overloaded = is_overloaded(state, report, instance.id);
+        observed.unready = instance.unready.as_deref().map(truncate_message);
+        observed.is_overloaded = report.overloaded.contains(&instance.id);
         seen.insert(instance.id, observed);
     }
 
@@ -167,15 +166,4 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
     }
 
     seen
-}
-
-/// The reported health of an instance, once every pacemaker supports that.
-fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
-    let reason = report.unready.as_ref()?;
-    state.supports(Feature::Readiness).then(|| truncate_message(reason))
-}
-
-/// True if the heart reports an instance as overloaded, once every pacemaker supports that.
-fn is_overloaded(state: &State, report: &HeartReport, instance: InstanceId) -> bool {
-    state.supports(Feature::Overload) && report.overloaded.contains(&instance)
 }

@@ -8,7 +8,6 @@ use common::assignment::{AssignedInstance, PackageReference};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, ServiceName, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use common::isolation::Confinement;
-use common::protocol::Feature;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use pacemaker_core::command::{Rejection, RejectionCode};
@@ -86,7 +85,6 @@ pub(crate) fn release_for_commands<'a>(
     let problem = match application.versions.get(&number) {
         None => "does not exist",
         Some(version) if application.current == Some(number) => return Ok(version),
-        Some(_) if !state.supports(Feature::FailedReleases) => "needs an upgraded cluster",
         Some(version) if !version.is_untried => "has been replaced",
         Some(version) if version.package.is_none() => "was not built",
         Some(version) if version.spec.keep.iter().any(is_new) => "keeps new paths",

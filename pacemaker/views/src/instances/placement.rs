@@ -16,7 +16,6 @@ use pacemaker_core::records::nodes::NodeRecord;
 
 use crate::crons::calls;
 use crate::instances::candidates::{Candidates, PlacementRequest};
-use crate::packages::stored::reads_parts;
 use crate::plan_builder::{PlanBuilder, reachability};
 
 /// Plans for an application for which this tick has no other action. Returns true if it has reached its desired state,
@@ -224,16 +223,11 @@ fn place_missing(
         chosen
     };
 
-    let mut unable = desired.failing.clone();
-    if version.package.as_ref().is_some_and(|package| package.digest.is_list()) {
-        unable.extend(reports.hearts.keys().filter(|node| !reads_parts(reports, **node)));
-    }
-
-    let avoided: Vec<NodeId> = unable.iter().chain(reports.avoided.keys()).copied().collect();
+    let avoided: Vec<NodeId> = desired.failing.iter().chain(reports.avoided.keys()).copied().collect();
     let mut chosen = choose(&avoided, count);
     if chosen.len() < count && !reports.avoided.is_empty() {
         // Requests may not reach an instance on an avoided node, but without any instance they certainly fail.
-        chosen.extend(choose(&unable, count.saturating_sub(chosen.len())));
+        chosen.extend(choose(&desired.failing, count.saturating_sub(chosen.len())));
     }
 
     for node in chosen {

@@ -12,7 +12,6 @@ use common::api::moves::InstanceMove;
 use common::application::InstanceTypeSpec;
 use common::assignment::Usage;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::instances::moving;
 use pacemaker_core::lookups::suitable_nodes;
@@ -176,9 +175,7 @@ fn usage<'a>(reports: &'a NodeReports, instance: &Instance) -> Option<&'a Usage>
 
 /// True unless the heart reports that an instance has written no files that would be lost with it.
 pub(super) fn may_have_files(reports: &NodeReports, instance: &Instance) -> bool {
-    let heart = reports.hearts.get(&instance.node);
-    heart.is_none_or(|heart| !heart.report.protocol.supports(Feature::KeptPaths))
-        || usage(reports, instance).is_none_or(|usage| !usage.unkept.is_empty())
+    usage(reports, instance).is_none_or(|usage| !usage.unkept.is_empty())
 }
 
 /// The purpose of a move.

@@ -3,7 +3,6 @@
 use common::api::isolation::{ApplicationIsolation, IsolationView};
 use common::application::image::Capability;
 use common::isolation::Confinement;
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::isolation::change::{is_restarting_for_isolation, runs_without};
 use pacemaker_core::lookups::confinement::{self, confinement_if_on};
@@ -98,7 +97,7 @@ fn deviates_from_isolation(state: &State, application: &Application, version: &V
 /// The reminder for a real cluster whose administrator has not chosen yet.
 fn undecided_isolation(state: &State) -> Option<String> {
     let is_real_cluster = state.node_records().values().any(|node| !node.node.description.address.is_loopback());
-    (is_real_cluster && state.supports(Feature::Isolation)).then(|| {
+    is_real_cluster.then(|| {
         "Applications are not isolated: they can reach each other past the passwords at the routers, and the \
          cloud's metadata. `pm cluster isolate` separates them; \
          if they all trust each other, `pm cluster isolate --off` ends this message."

@@ -7,7 +7,6 @@ use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::StepName;
 use common::node::Role;
-use common::protocol::Feature;
 use common::toolchain::ToolSpec;
 use pacemaker_core::State;
 use pacemaker_core::action::Action;
@@ -22,7 +21,6 @@ use pacemaker_core::records::jobs::JobRecord;
 
 use crate::definition::previews;
 use crate::jobs::silence::are_commands_lost;
-use crate::packages::stored::reads_parts;
 use crate::plan_builder::PlanBuilder;
 
 /// Plans the next action for an application's build. A silent builder is replaced.
@@ -78,13 +76,8 @@ fn assign_release_commands(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Op
     }
 
     let spec = release_type(version)?;
-    let nodes = suitable_nodes::instance_nodes(state, None).filter(|node| {
-        let report = new_plan.reports.hearts.get(&node.node.id);
-        let supports_commands = report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
-        let has_parts = version.package.as_ref().is_some_and(|package| package.digest.is_list());
-        let reads_package = !has_parts || reads_parts(new_plan.reports, node.node.id);
-        supports_commands && reads_package && suits(&node.node.description, spec)
-    });
+    let nodes = suitable_nodes::instance_nodes(state, None)
+        .filter(|node| new_plan.reports.hearts.contains_key(&node.node.id) && suits(&node.node.description, spec));
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
     Some(Action::AssignBuild { job: record.job.id, node: node.node.id, instead_of: record.builder })
 }
@@ -100,13 +93,7 @@ fn assign_builder(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Option<Acti
     let application = state.applications().get(&record.job.application)?;
     let version = application.versions.get(&record.job.version_number)?;
 
-    // Older hearts cannot build without a source, as for the image of a managed server.
-    let nodes = suitable_nodes::builder_nodes(state, &version.spec).filter(|node| {
-        let report = new_plan.reports.hearts.get(&node.node.id);
-        application.serves.is_none() || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
-    });
-
-    let nodes = nodes.filter(|node| !version.source.digest.is_list() || reads_parts(new_plan.reports, node.node.id));
+    let nodes = suitable_nodes::builder_nodes(state, &version.spec);
 
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);

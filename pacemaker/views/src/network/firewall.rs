@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use common::api::network::NetworkView;
 use common::id::NodeId;
 use common::network::Network;
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
 
@@ -22,7 +21,7 @@ pub(crate) fn admitted_networks(state: &State, node: NodeId) -> Vec<Network> {
 /// The firewall and the address records, with their problems.
 pub fn network_view(state: &State, reports: &NodeReports) -> NetworkView {
     let mut problems = open_ports(state, reports);
-    problems.extend(tunnels::unencrypted_traffic(state, reports));
+    problems.extend(tunnels::unencrypted_traffic(state));
     problems.extend(problem_of_address_records(state));
 
     NetworkView {
@@ -39,7 +38,7 @@ pub fn network_view(state: &State, reports: &NodeReports) -> NetworkView {
 /// Describes the ports that are open although no administrator has chosen that.
 fn open_ports(state: &State, reports: &NodeReports) -> Vec<String> {
     let has_exposed_node = state.node_records().values().any(|record| !record.node.description.address.is_loopback());
-    if state.network().is_closed.is_none() && state.supports(Feature::Firewall) && has_exposed_node {
+    if state.network().is_closed.is_none() && has_exposed_node {
         return vec![
             "The ports of instances and databases are open to everyone who reaches the machines, past the \
              passwords at the routers. `pm cluster firewall close` admits only the nodes; \
@@ -70,12 +69,8 @@ fn firewall_failures(state: &State, reports: &NodeReports) -> BTreeMap<NodeId, S
         .filter(|node| !node.description.address.is_loopback())
         .filter_map(|node| {
             let report = &reports.hearts.get(&node.id)?.report;
-            let reason = if report.protocol.supports(Feature::Firewall) {
-                report.isolation.as_ref()?.firewall_failure.as_ref()?
-            } else {
-                "its pm is too old to close them: run `pm cluster upgrade`"
-            };
-            Some((node.id, reason.to_owned()))
+            let reason = report.isolation.as_ref()?.firewall_failure.clone()?;
+            Some((node.id, reason))
         })
         .collect()
 }

@@ -9,30 +9,28 @@ use std::net::SocketAddr;
 use common::id::{ApplicationId, Generation, NodeId};
 use common::mesh::{Mesh, MeshNode, TunnelStatus};
 use common::network::Network;
-use common::protocol::Feature;
 use pacemaker_core::State;
-use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::nodes::NodeRecord;
 
-/// The generation of the mesh; none until all pacemakers support tunnels.
-pub fn mesh_generation(state: &State) -> Option<Generation> {
-    state.supports(Feature::Tunnels).then(|| state.network().generation.max(Generation(1)))
+/// The generation of the mesh. It is never 0, which a node sends when it has no mesh yet.
+pub fn mesh_generation(state: &State) -> Generation {
+    state.network().generation.max(Generation(1))
 }
 
 /// All nodes with their tunnels.
-pub fn mesh(state: &State) -> Option<Mesh> {
+pub fn mesh(state: &State) -> Mesh {
     let nodes = state.node_records().iter().map(|(id, record)| {
         let ports = tunnel_of(state, *id).and_then(|tunnel| tunnel.ports.clone());
         (*id, MeshNode { address: record.node.description.address, ports })
     });
 
-    Some(Mesh {
-        generation: mesh_generation(state)?,
+    Mesh {
+        generation: mesh_generation(state),
         is_encrypted: is_encrypted(state) || state.network().tunnels.values().any(|tunnel| tunnel.is_encrypting),
         wants_encryption: is_encrypted(state),
         nodes: nodes.collect(),
         admitted: networks_with(state, |_| true),
-    })
+    }
 }
 
 /// The last report of a node's tunnel.
@@ -73,26 +71,22 @@ pub(super) fn pending_tunnels(state: &State) -> Vec<String> {
 }
 
 /// Describes the traffic that is not encrypted although no administrator has chosen that.
-pub(super) fn unencrypted_traffic(state: &State, reports: &NodeReports) -> Vec<String> {
+pub(super) fn unencrypted_traffic(state: &State) -> Vec<String> {
     match state.network().is_encrypted {
-        None if mesh_generation(state).is_some() && tunnel_nodes(state).next().is_some() => vec![
+        None if tunnel_nodes(state).next().is_some() => vec![
             "Requests and queries between the machines are not encrypted. `pm cluster encrypt` turns that on; \
              on a network that you trust, `pm cluster encrypt --off` ends this message."
                 .to_owned(),
         ],
         None | Some(false) => Vec::new(),
-        Some(true) => tunnel_nodes(state).filter_map(|node| tunnel_problem(state, node, reports)).collect(),
+        Some(true) => tunnel_nodes(state).filter_map(|node| tunnel_problem(state, node)).collect(),
     }
 }
 
-fn tunnel_problem(state: &State, record: &NodeRecord, reports: &NodeReports) -> Option<String> {
+fn tunnel_problem(state: &State, record: &NodeRecord) -> Option<String> {
     let id = record.node.id;
     let name = state.describe_node(id);
-    let Some(tunnel) = tunnel_of(state, id) else {
-        let protocol = reports.hearts.get(&id)?.report.protocol;
-        let is_old = !protocol.supports(Feature::Tunnels);
-        return is_old.then(|| format!("The pm of {name} is too old to encrypt traffic: run `pm cluster upgrade`."));
-    };
+    let tunnel = tunnel_of(state, id)?;
 
     if let Some(reason) = &tunnel.failure {
         return Some(format!("Not all traffic of {name} is encrypted: {reason}."));

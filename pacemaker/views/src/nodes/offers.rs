@@ -4,7 +4,6 @@ use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, RuntimeSpec, VersionSpec};
 use common::digest::Digest;
 use common::fetched_language::FetchableLanguage;
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::lookups::suitable_nodes::{self, can_fetch, capability_for, check_offered, offers};
@@ -20,9 +19,7 @@ pub fn check_before_upload(state: &State, source: &Digest, spec: &VersionSpec) -
 
     let mut spec = spec.clone();
     spec.runtimes_mut().for_each(|runtime| runtime.tools.clear());
-    if state.supports(Feature::FetchedLanguages) {
-        fetch_missing_languages(state, &mut spec);
-    }
+    fetch_missing_languages(state, &mut spec);
     check_offered(state, &spec)
 }
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::NodeId;
 use common::node::Role;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::action::Action;
@@ -89,8 +88,7 @@ impl SilenceTracker {
             if overdue.contains(&(id, role)) {
                 new_plan.busy_nodes.insert(id);
                 new_plan.busy_applications.extend(applications_of_node(new_plan.state, node));
-                let is_dated = role == Role::Heart && new_plan.state.supports(Feature::SetAsideCopies);
-                let reported = if is_dated { last_report(new_plan.reports, id, role) } else { None };
+                let reported = if role == Role::Heart { last_report(new_plan.reports, id, role) } else { None };
                 new_plan.add(Action::MarkSilent { node: id, role, reported });
             } else if last_report(new_plan.reports, id, role).is_some_and(|at| new_plan.now < at.after(ttl)) {
                 new_plan.busy_nodes.insert(id);

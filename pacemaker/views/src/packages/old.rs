@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::command::{DropVersions, ForgetDeleted};
@@ -20,7 +19,7 @@ const WORTHWHILE_BYTES: u64 = 1 << 20;
 /// The versions whose packages free about `bytes`, the oldest first, and deleted applications if that is not
 /// enough. Packages that are about to be deleted anyway count as freed.
 pub fn packages_to_drop(state: &State, bytes: u64, now: Timestamp) -> (Vec<DropVersions>, Vec<ForgetDeleted>) {
-    if bytes == 0 || !state.supports(Feature::PackageCleanup) {
+    if bytes == 0 {
         return (Vec::new(), Vec::new());
     }
 

@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 
 use common::digest::Digest;
-use common::id::NodeId;
-use common::protocol::Feature;
 use common::rights::UserRole;
 use pacemaker_core::State;
-use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::packages::stored;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::users::Scope;
@@ -26,8 +23,7 @@ pub fn forbidden_packages<'a>(
     mut digests: BTreeSet<&'a Digest>,
 ) -> BTreeSet<&'a Digest> {
     let may_read = |scope| rights::allows(state, &holder.rights, UserRole::Developer, scope);
-    // Older protocol versions do not record uploaders.
-    if !state.supports(Feature::PackageUploaders) || may_read(Scope::Cluster) {
+    if may_read(Scope::Cluster) {
         return BTreeSet::new();
     }
 
@@ -49,9 +45,4 @@ pub fn forbidden_packages<'a>(
 pub fn is_referenced(state: &State, digest: &Digest) -> bool {
     stored::references(state)
         .any(|package| package.digest == *digest || state.parts_of(&package.digest).contains(digest))
-}
-
-/// False for a node that is known to be too old for packages with parts. It may have joined after they were made.
-pub(crate) fn reads_parts(reports: &NodeReports, node: NodeId) -> bool {
-    reports.hearts.get(&node).is_none_or(|heart| heart.report.protocol.supports(Feature::PackageParts))
 }

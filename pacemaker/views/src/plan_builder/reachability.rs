@@ -21,7 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{InstanceId, NodeId};
 use common::instance::InstanceState;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::instances::leases;
@@ -80,8 +79,6 @@ impl<'a> Reachability<'a> {
             // A report to an earlier leadership of this pacemaker may be an hour old.
             match newest.filter(|report| report.at >= reports.elected) {
                 None => reach.is_incomplete = true,
-                // A router of an earlier protocol version cannot report this.
-                Some(report) if !report.report.protocol.supports(Feature::Reachability) => {}
                 Some(report) => {
                     reach.routers.insert(router.node.id, &report.report.reached);
                 }
@@ -140,7 +137,7 @@ impl<'a> Reachability<'a> {
 
     /// What routers report about an instance. None if routers should not connect to the instance.
     pub(crate) fn unreachability(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
-        if !state.supports(Feature::Reachability) || is_asleep(state, instance) {
+        if is_asleep(state, instance) {
             return None;
         }
 
@@ -255,8 +252,6 @@ pub(crate) fn waits_for_replacement(state: &State, instance: &Instance, node_rep
         .live_routers()
         .filter(|router| router.node.id != replacement.node)
         .map(|router| Some(&node_reports.routers.get(&router.node.id)?.report))
-        // A router of the first protocol version cannot be asked.
-        .filter(|report| report.is_none_or(|report| report.protocol.supports(Feature::Reachability)))
         .map(|report| report.is_some_and(|report| report.reached.get(&replacement.id) == Some(&true)))
         .collect();
     results.iter().filter(|is_reached| **is_reached).count().saturating_mul(2) < results.len()

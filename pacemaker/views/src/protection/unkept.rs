@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, InstanceId, JobId, NodeId};
 use common::job::{JobKind, StepName};
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::KeepPaths;
 use pacemaker_core::deployment::found_data::{SearchResult, found_data};
@@ -60,8 +59,7 @@ impl<'a> Replacement<'a> {
 
     /// The instances that the job will search for data.
     pub fn searched_instances(&self) -> Vec<(InstanceId, NodeId)> {
-        let keeps_data = kept_paths::keeps_found_data(self.after, self.current, self.next);
-        if !self.after.supports(Feature::FoundData) || !keeps_data {
+        if !kept_paths::keeps_found_data(self.after, self.current, self.next) {
             return Vec::new();
         }
         kept_paths::last_instances(self.after, self.application, self.current, self.next)

@@ -3,7 +3,6 @@
 use common::forge::checks::Checks;
 use common::forge::verdict::{Candidate, Verdict, decide};
 use common::id::{ApplicationId, Generation};
-use common::protocol::Feature;
 use common::repository::{FetchError, ForgeAction, ForgeResult};
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
@@ -32,7 +31,6 @@ pub fn judge_look(state: &State, id: ApplicationId, look: &FinishedLook, now: Ti
     let application = state.applications().get(&id)?;
     let result = &look.result;
     let watch = &application.repository.as_ref()?.watch;
-    let supports_held_commits = state.supports(Feature::HeldCommits);
 
     let mut findings = watch.findings.clone();
     findings.has_checks = watch::expects_checks(watch) || result.is_parent_held || result.checks != Checks::default();
@@ -50,9 +48,8 @@ pub fn judge_look(state: &State, id: ApplicationId, look: &FinishedLook, now: Ti
             is_asked: watch.is_asked,
             is_overruled,
             follows_live: !is_overruled && lineage.any(|commit| commits::is_live(application, commit)),
-            // These two fields produce verdicts that older pacemakers cannot read.
-            was_deployed: supports_held_commits && has_seen(application, commit),
-            expects_checks: supports_held_commits && findings.has_checks,
+            was_deployed: has_seen(application, commit),
+            expects_checks: findings.has_checks,
         });
         Ok((commit.clone(), verdict))
     } else {
@@ -61,13 +58,8 @@ pub fn judge_look(state: &State, id: ApplicationId, look: &FinishedLook, now: Ti
         Err(error.why)
     };
 
-    let record = RecordLook {
-        application: id,
-        began: look.began,
-        forge: result.forge,
-        outcome,
-        findings: supports_held_commits.then_some(findings),
-    };
+    let record =
+        RecordLook { application: id, began: look.began, forge: result.forge, outcome, findings: Some(findings) };
     record.effect(application, now).is_some().then_some(record)
 }
 

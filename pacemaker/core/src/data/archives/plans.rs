@@ -2,12 +2,12 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use crate::data::backups::nightly;
 use crate::lookups::managed_servers::{self, ServerState};
 use crate::lookups::{losses, previews, service_kinds};
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 /// The age of a server at which its archive begins. A younger server is usually busy with migrations or an import.
@@ -37,7 +37,7 @@ pub fn is_managed_postgres(state: &State, application: ApplicationId, service: &
         .find(|spec| spec.name == *service)
         .and_then(|spec| service_kinds::kind_of(state, application, spec));
 
-    state.supports(Feature::Archives)
+    state.follows(ReplayRule::Archives)
         && state.server_of(application, service).is_some()
         && kind.is_some_and(|kind| kind.as_str() == POSTGRES)
 }

@@ -9,7 +9,6 @@ use common::api::backups::BackupReason;
 use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -49,8 +48,6 @@ pub struct RecordRecovery {
 }
 
 impl LogCommand for OrderRecovery {
-    const NEEDS: Option<Feature> = Some(Feature::Archives);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("recovered `{}` as of {} into a backup", self.service, self.to);
         Some(AuditMessage::application(self.application, text))
@@ -97,8 +94,6 @@ impl LogCommand for OrderRecovery {
 }
 
 impl LogCommand for RecordRecovery {
-    const NEEDS: Option<Feature> = Some(Feature::Archives);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -188,7 +183,6 @@ pub fn archive_view(
     // The view includes this reason only if the archive has no window.
     let reason = match goal {
         _ if is_preview => "a preview has no archive",
-        None if !state.supports(Feature::Archives) => "upgrade all pacemakers first",
         None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
         None => "only a PostgreSQL server that the cluster runs has an archive",
         Some(ArchiveGoal::Release) => "backups are turned off",

@@ -2,7 +2,6 @@
 //! state. The leader reads the whole object, to learn its size and digest.
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::{buckets, submit_order};
@@ -26,8 +25,6 @@ pub struct AdoptBackup {
 }
 
 impl LogCommand for AdoptBackup {
-    const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("added a backup from a bucket to `{}`", self.service);
         Some(AuditMessage::application(self.application, text))

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeSet;
 
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::nightly;
@@ -18,6 +17,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, Bucket, Buckets};
 use crate::records::cluster::LockedKey;
 use crate::records::outcome::{Outcome, Rejection};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
@@ -69,18 +69,6 @@ impl KeepBackups {
 }
 
 impl LogCommand for KeepBackups {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.key.is_some() {
-            Feature::EncryptedBuckets
-        } else if self.bucket.as_ref().is_some_and(|bucket| bucket.keeps_versions) {
-            Feature::BucketVersions
-        } else if self.same.is_empty() {
-            Feature::Backups
-        } else {
-            Feature::BucketAddresses
-        })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.bucket {
             Some(bucket) if self.key.is_some() => {
@@ -120,8 +108,6 @@ impl LogCommand for KeepBackups {
 }
 
 impl LogCommand for RecordRemovedObjects {
-    const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -165,14 +151,14 @@ pub(crate) fn record_object(state: &mut State, location: &BackupLocation) -> boo
         return false;
     };
     let is_known = state.buckets.known.contains_key(number);
-    if !is_known || !state.supports(Feature::BucketObjects) {
+    if !is_known || !state.follows(ReplayRule::BucketObjects) {
         return false;
     }
 
     state.buckets.objects.entry(*number).or_default().insert(key.clone())
 }
 
-/// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
+/// Records the objects of all backups. Before protocol version 3, they were not recorded.
 pub(crate) fn record_objects_of_backups(state: &mut State) {
     let locations: Vec<BackupLocation> = stored_backups(state).map(|backup| backup.place.clone()).collect();
     for location in locations {

@@ -15,6 +15,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::{ClusterBackup, ClusterBackups, ClusterRestore, LockedKey};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -38,13 +39,6 @@ pub struct OrderClusterBackup {
 }
 
 impl LogCommand for OrderClusterBackup {
-    fn needs(&self) -> Option<Feature> {
-        if self.encrypt.is_some() || self.key.as_ref().is_some_and(|key| key.age_file.is_some()) {
-            return Some(Feature::EncryptedBuckets);
-        }
-        Some(if self.with_services { Feature::CompleteClusterBackups } else { Feature::ClusterBackups })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let every = self.every.map(|every| format!(", and one every {every}"));
         let passphrase = if self.key.is_some() { ", with a new passphrase" } else { "" };
@@ -94,8 +88,6 @@ impl LogCommand for OrderClusterBackup {
 pub struct EndClusterBackups {}
 
 impl LogCommand for EndClusterBackups {
-    const NEEDS: Option<Feature> = Some(Feature::ClusterBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster("ended the scheduled backups of the cluster"))
     }
@@ -114,8 +106,6 @@ pub struct AcceptRisk {
 }
 
 impl LogCommand for AcceptRisk {
-    const NEEDS: Option<Feature> = Some(Feature::CompleteClusterBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.is_accepted { "accepted" } else { "no longer accepts" };
         let text = format!("{verb} the risk of losing a machine");
@@ -138,18 +128,13 @@ pub struct RecordClusterBackup {
 }
 
 impl LogCommand for RecordClusterBackup {
-    fn needs(&self) -> Option<Feature> {
-        let has_fault = self.result.as_ref().is_ok_and(|backup| backup.fault.is_some());
-        Some(if has_fault { Feature::CompleteClusterBackups } else { Feature::ClusterBackups })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let is_scheduled = self.order.is_none() && change.state.supports(Feature::CompleteClusterBackups);
+        let is_scheduled = self.order.is_none() && change.state.follows(ReplayRule::CompleteClusterBackups);
         if change.state.cluster_backups.order == self.order {
             change.state.cluster_backups.order = None;
         }
@@ -224,8 +209,6 @@ fn add_backup(backups: &mut ClusterBackups, backup: &ClusterBackup, is_scheduled
 pub struct RecordClusterDownload {}
 
 impl LogCommand for RecordClusterDownload {
-    const NEEDS: Option<Feature> = Some(Feature::ClusterBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::access("downloaded a backup of the cluster"))
     }
@@ -240,7 +223,7 @@ impl LogCommand for RecordClusterDownload {
 pub(crate) fn record_cluster_restore(state: &mut State, first_node: NodeId, now: Timestamp) {
     state.cluster_backups.restore = Some(ClusterRestore { at: now, first_node });
     state.cluster_backups.order = None;
-    if state.supports(Feature::CompleteClusterBackups) && state.cluster_backups.every.is_some() {
+    if state.follows(ReplayRule::CompleteClusterBackups) && state.cluster_backups.every.is_some() {
         state.cluster_backups.paused_until = Some(now.after(INTERVAL_MIN));
     }
 }

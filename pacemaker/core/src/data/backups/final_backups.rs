@@ -9,7 +9,6 @@
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
 use common::job::{JobFailure, JobKind, StepName};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +22,7 @@ use crate::lookups::service_kinds;
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, Backups, FinalBackup};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -32,8 +32,6 @@ use crate::transition::Transition;
 pub struct ExpireFinalBackups {}
 
 impl LogCommand for ExpireFinalBackups {
-    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -125,7 +123,7 @@ pub(crate) fn keep_final_backups(
 ) {
     let now = change.now();
     let state = &*change.state;
-    if !state.supports(Feature::TemporaryBackups) {
+    if !state.follows(ReplayRule::TemporaryBackups) {
         return;
     }
     let Some(application) = state.applications.get(&id) else {

@@ -3,13 +3,13 @@
 use common::api::services::BackupPlan;
 use common::id::ServiceName;
 use common::manifest::service::{ExportedData, exported_data};
-use common::protocol::Feature;
 use common::suggestions::QUEUE_SERVICE;
 
 use crate::limits::BACKUPS_KEPT;
 use crate::lookups::{copies, previews, service_kinds};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
+use crate::replay::ReplayRule;
 use crate::state::State;
 
 const NIGHTLY_PLAN: BackupPlan = BackupPlan { hours: 24, keep: BACKUPS_KEPT };
@@ -28,8 +28,8 @@ pub fn schedule_of(state: &State, application: &Application, service: &ServiceNa
 
     let backups = application.backups.get(service);
     let kind = service_kinds::kind_by_name(state, application, service);
-    let is_queue = state.supports(Feature::QueueBackups) && service.as_str() == QUEUE_SERVICE;
-    let has_nightly = state.supports(Feature::NightlyBackups)
+    let is_queue = state.follows(ReplayRule::QueueBackups) && service.as_str() == QUEUE_SERVICE;
+    let has_nightly = state.follows(ReplayRule::NightlyBackups)
         && kind.is_some_and(|kind| is_queue || exported_data(kind.as_str()) != ExportedData::All)
         && copies::check_backed_up(state, application, service).is_ok();
 

@@ -4,7 +4,7 @@ use common::api::backups::{BackupReason, FileConsistency};
 use common::api::services::BackupPlan;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::{Feature, ProtocolVersion};
+use common::protocol::ProtocolVersion;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{copies, previews};
 use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -30,8 +31,6 @@ pub struct PlanBackups {
 }
 
 impl LogCommand for PlanBackups {
-    const NEEDS: Option<Feature> = Some(Feature::Backups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("changed the backup schedule of `{}`", self.service);
         Some(AuditMessage::application(self.application, text))
@@ -55,7 +54,7 @@ impl LogCommand for PlanBackups {
         let protocol = change.state.protocol;
         if let Some(backups) = backups_mut(change, self.application, &self.service) {
             backups.plan = self.plan;
-            backups.is_off = self.plan.is_none() && protocol.supports(Feature::NightlyBackups);
+            backups.is_off = self.plan.is_none() && ReplayRule::NightlyBackups.applies_in(protocol);
             prune(backups, protocol);
         }
 
@@ -105,7 +104,7 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
         if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0) {
             return true;
         }
-        if backup.requested_by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection) {
+        if backup.requested_by.as_deref() == Some(POINT_AUTHOR) && ReplayRule::Protection.applies_in(protocol) {
             return newest.since(backup.at) <= PROTECTED_PERIOD || irreplaceable.contains(&backup.number);
         }
         if let Some(occasion) = backup.occasion
@@ -118,7 +117,7 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
             return true;
         }
 
-        let is_requested = backup.requested_by.is_some() && protocol.supports(Feature::NightlyBackups);
+        let is_requested = backup.requested_by.is_some() && ReplayRule::NightlyBackups.applies_in(protocol);
         let (count, limit) = if backup.set.is_some_and(|set| set.is_for_cluster) {
             (&mut cluster_count, CLUSTER_SETS_KEPT)
         } else if is_requested {

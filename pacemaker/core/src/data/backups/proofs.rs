@@ -1,7 +1,6 @@
 //! Setting the schedule on which an application's recovery is proven. The leader begins the rehearsals that are due.
 
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +21,6 @@ pub struct ScheduleProofs {
 }
 
 impl LogCommand for ScheduleProofs {
-    const NEEDS: Option<Feature> = Some(Feature::ScheduledProofs);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.every {
             Some(every) => format!("scheduled a proof of its recovery every {every}"),

@@ -7,7 +7,6 @@
 //! that exceeds the limit (`displaced_data`).
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::backups_mut;
@@ -18,6 +17,7 @@ use crate::records::applications::Application;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -33,8 +33,6 @@ pub struct DeleteBackup {
 }
 
 impl LogCommand for DeleteBackup {
-    const NEEDS: Option<Feature> = Some(Feature::ReplacedData);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted backup {} of `{}`", self.number, self.service);
         Some(AuditMessage::application(self.application, text))
@@ -79,7 +77,7 @@ fn remove_backup(backups: &mut Backups, backup: &Backup) {
 /// nobody is asked before its files are set aside.
 pub fn displaced_data<'a>(state: &State, application: &'a Application, service: &ServiceName) -> Vec<&'a Backup> {
     let keeps_all = application.protection.is_some() || application.serves.is_some();
-    if keeps_all || !state.supports(Feature::ReplacedDataLimit) {
+    if keeps_all || !state.follows(ReplayRule::ReplacedDataLimit) {
         return Vec::new();
     }
 

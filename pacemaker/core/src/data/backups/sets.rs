@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use common::api::backups::BackupSet;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::{check_restorable, submit_order};
@@ -40,8 +39,6 @@ pub struct RestoreSet {
 }
 
 impl LogCommand for BackUpSet {
-    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = "backed up all services";
         Some(AuditMessage::application(self.application, text))
@@ -86,8 +83,6 @@ impl LogCommand for BackUpSet {
 }
 
 impl LogCommand for RestoreSet {
-    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = "restored a set of backups";
         Some(AuditMessage::application(self.application, text))

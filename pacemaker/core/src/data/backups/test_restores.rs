@@ -2,13 +2,13 @@
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::{self, backups_mut};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::copies;
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -25,10 +25,6 @@ pub struct RecordTestRestore {
 }
 
 impl LogCommand for RecordTestRestore {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.test.is_of_archive() { Feature::IndependentRestores } else { Feature::TemporaryBackups })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -54,7 +50,7 @@ impl LogCommand for RecordTestRestore {
                 backups.proven = Some(test.clone());
             }
             backups.tested = Some(test);
-            plans::prune(backups, Feature::TemporaryBackups.since());
+            plans::prune(backups, ReplayRule::TemporaryBackups.since());
         }
         Ok(Outcome::Done)
     }

@@ -3,7 +3,6 @@
 use common::api::backups::BackupReason;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::{self, backups_mut};
@@ -32,8 +31,6 @@ pub struct AddUpload {
 }
 
 impl LogCommand for AddUpload {
-    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("uploaded a backup of `{}`", self.service);
         Some(AuditMessage::application(self.application, text))

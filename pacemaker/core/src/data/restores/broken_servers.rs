@@ -7,7 +7,6 @@
 
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::plans::backups_mut;
@@ -19,6 +18,7 @@ use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::ServiceReference;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -35,8 +35,6 @@ pub struct EmptyServer {
 }
 
 impl LogCommand for EmptyServer {
-    const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -80,7 +78,7 @@ pub fn replaceable_files(state: &State, restore: &EmptyServer) -> Option<Service
     let order = jobs::pending_order(state, id, service, restore.order)?;
     let server = state.server_of(id, service)?;
 
-    let is_possible = state.supports(Feature::IndependentRestores)
+    let is_possible = state.follows(ReplayRule::IndependentRestores)
         && matches!(&order.kind, OrderKind::Restore { source, server_order: None } if source.is_stored())
         && order.stage.is_none()
         && service_kinds::image_server(state, id, service).is_none()

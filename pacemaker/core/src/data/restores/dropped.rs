@@ -3,7 +3,6 @@
 //! Unlike data that was lost with its node, this stops nothing: the application may create its database again.
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::final_backups;
@@ -28,8 +27,6 @@ pub struct RecordDropped {
 }
 
 impl LogCommand for RecordDropped {
-    const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

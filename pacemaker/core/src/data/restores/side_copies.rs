@@ -5,7 +5,6 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, exported_data, runs_in_image};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::{self, stored_backup};
@@ -31,8 +30,6 @@ pub struct CopyBackup {
 }
 
 impl LogCommand for CopyBackup {
-    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("restored a backup of `{}` as the copy `{}`", self.service, self.name);
         Some(AuditMessage::application(self.application, text))

@@ -8,7 +8,6 @@
 //! no free node. Routers hold the requests meanwhile.
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::crons::assigned::interrupt_commands;
@@ -47,8 +46,6 @@ impl RecordLoaded {
 }
 
 impl LogCommand for RecordLoaded {
-    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

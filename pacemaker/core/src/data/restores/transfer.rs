@@ -1,7 +1,6 @@
 //! Exports from a service and imports into it, whose data does not go through the log.
 
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
@@ -21,8 +20,6 @@ pub struct RecordTransfer {
 }
 
 impl LogCommand for RecordTransfer {
-    const NEEDS: Option<Feature> = Some(Feature::Backups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let action = if self.is_import { "imported data into" } else { "exported data from" };
         let text = format!("{action} `{}`", self.service);

@@ -11,7 +11,6 @@ pub mod fence;
 pub mod takeover;
 
 use common::id::{ApplicationId, NodeId};
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -46,8 +45,6 @@ pub enum FileStandbyStep {
 }
 
 impl LogCommand for StepFileStandby {
-    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let FileStandbyStep::Place(node) = self.step else {
             return None;

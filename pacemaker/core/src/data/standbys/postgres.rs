@@ -20,7 +20,6 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::job::StepName;
-use common::protocol::Feature;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -35,6 +34,7 @@ use crate::lookups::service_kinds::{self, check_service};
 use crate::records::applications::{Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::replication::{Replication, StandbyPhase};
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -98,10 +98,6 @@ pub enum ReplicationStep {
 }
 
 impl LogCommand for SetStandby {
-    fn needs(&self) -> Option<Feature> {
-        Some(if self.is_automatic.is_some() { Feature::AutomaticTakeovers } else { Feature::DatabaseStandby })
-    }
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let service = &self.service;
         let text = match (self.is_wanted, self.is_automatic) {
@@ -132,7 +128,7 @@ impl LogCommand for SetStandby {
             return Err(RejectionCode::Invalid.with(reason));
         }
         if !is_postgres {
-            if !state.supports(Feature::FileStandby) {
+            if !state.follows(ReplayRule::FileStandby) {
                 let reason = format!(
                     "`{service}` cannot have a standby until all pacemakers are upgraded, because it is not \
                      a PostgreSQL"
@@ -153,16 +149,6 @@ impl LogCommand for SetStandby {
 }
 
 impl LogCommand for StepReplication {
-    fn needs(&self) -> Option<Feature> {
-        if matches!(self.step, ReplicationStep::UpdateStandby | ReplicationStep::EndUpdate(_)) {
-            return Some(Feature::MinorUpdates);
-        }
-        if matches!(self.step, ReplicationStep::HoldClients | ReplicationStep::ReleaseClients) {
-            return Some(Feature::HeldClients);
-        }
-        Some(Feature::DatabaseStandby)
-    }
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         audit::describe_step(state, self)
     }
@@ -330,7 +316,7 @@ fn want_standby_of(change: &mut Transition<'_>, id: ApplicationId, service: &Ser
     let is_postgres = is_managed_postgres(state, id, service);
     if is_postgres {
         want_standby(change, owner.id, is_wanted);
-    } else if state.supports(Feature::FileStandby) && owner.outgoing_move().is_none() {
+    } else if state.follows(ReplayRule::FileStandby) && owner.outgoing_move().is_none() {
         want_file_standby(change, owner.id, is_wanted);
     }
 }
@@ -436,7 +422,7 @@ pub fn is_adding_standby(state: &State, application: ApplicationId, service: &Se
         return false;
     };
     let is_deploying = owner.job.is_some();
-    if !is_deploying || !state.supports(Feature::DataJobs) || !is_managed_postgres(state, application, service) {
+    if !is_deploying || !state.follows(ReplayRule::DataJobs) || !is_managed_postgres(state, application, service) {
         return false;
     }
 
@@ -448,7 +434,7 @@ pub fn is_adding_standby(state: &State, application: ApplicationId, service: &Se
     let is_providing = state
         .running_job(owner)
         .is_some_and(|record| record.job.version_number == newest.number && record.step() == Some(StepName::Services));
-    if state.supports(Feature::Rehearsals) && !is_providing {
+    if state.follows(ReplayRule::Rehearsals) && !is_providing {
         return false;
     }
 

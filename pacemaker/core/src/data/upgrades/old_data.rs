@@ -6,7 +6,6 @@
 
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::upgrades::find_upgradable_server;
@@ -35,8 +34,6 @@ pub struct RecordOldDataDeleted {
 }
 
 impl LogCommand for DeleteOldData {
-    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted the data of `{}` before its upgrade", self.service);
         Some(AuditMessage::application(self.application, text))
@@ -60,8 +57,6 @@ impl LogCommand for DeleteOldData {
 }
 
 impl LogCommand for RecordOldDataDeleted {
-    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -27,7 +27,9 @@ pub struct RestartServer {
 }
 
 impl LogCommand for RestartServer {
-    const NEEDS: Option<Feature> = Some(Feature::ServerRestarts);
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::ServerRestarts)
+    }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("restarted the server of `{}`", self.service);

@@ -9,7 +9,6 @@ use common::application::{InstanceTypeSpec, Program, ServiceSpec, VersionSpec};
 use common::credentials::{self, FORWARDED, HAND_WRITTEN};
 use common::id::{PluginName, VersionNumber};
 use common::manifest::service::{FILESYSTEM, KINDS, PARAMETERS, kind, server};
-use common::protocol::Feature;
 use common::secret::Hidden;
 use serde_json::{Map, Value};
 
@@ -17,6 +16,7 @@ use crate::lookups::service_kinds::kind_of;
 use crate::records::applications::queries::is_background;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
+use crate::replay::ReplayRule;
 use crate::services::with_current_credentials;
 use crate::state::State;
 
@@ -59,7 +59,7 @@ pub fn plugin_in_copy(state: &State, application: &Application, service: &Servic
 /// Many builds run migrations, which would change production. So that build gets the variables of the databases, which
 /// frameworks need to load their settings, but with values that lead nowhere.
 pub fn release_for_build(state: &State, application: &Application, version: &Version) -> Version {
-    if version.credentials.is_some() || !state.supports(Feature::Rehearsals) {
+    if version.credentials.is_some() || !state.follows(ReplayRule::Rehearsals) {
         return version.clone();
     }
 

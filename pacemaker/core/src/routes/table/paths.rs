@@ -4,11 +4,11 @@
 //! So the stored routes of an application depend on no other application.
 
 use common::application::InstanceTypeSpec;
-use common::protocol::Feature;
 use common::routing_table::{Route, is_below};
 use common::rules::PathRoute;
 
 use crate::records::applications::{Application, Version};
+use crate::replay::ReplayRule;
 use crate::routes::hostnames::{cluster_hostnames, generated_hostname};
 use crate::routes::table::route_of;
 use crate::state::State;
@@ -28,7 +28,7 @@ pub(super) fn route_with_paths(
             && let Some(target_type) = version.instance_type(&path.to)
         {
             let mut mounted = route_with_files(state, application, version, target_type);
-            if state.supports(Feature::MountedRedirects) {
+            if state.follows(ReplayRule::MountedRedirects) {
                 mounted.rules.redirects.clone_from(&target_type.rules.redirects);
             }
             mounted

@@ -9,11 +9,12 @@ use common::application::{CronKey, CronMethod, CronSpec, MissedPolicy, Overlap, 
 use common::cron::{Schedule, Zone};
 use common::id::{ApplicationId, CronName, Generation, NodeId, RunId, VersionNumber};
 use common::node::Role;
+use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AbandonCronRuns, Act, ApplyContext, Command, CommitPackage, DecideCrons, Deploy, InitializeCluster, Outcome,
-    RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
+    AbandonCronRuns, Act, AdoptProtocol, ApplyContext, Command, CommitPackage, DecideCrons, Deploy, InitializeCluster,
+    Outcome, RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
 };
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
@@ -158,6 +159,7 @@ impl CronWorld {
                 join_tokens: Vec::new(),
                 founder: None,
             }),
+            Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT }),
             Command::RegisterNode(RegisterNode { description: node(1, &[Role::Heart]) }),
             Command::CommitPackage(CommitPackage { package: package("source") }),
         ];

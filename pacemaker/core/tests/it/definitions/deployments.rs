@@ -4,20 +4,18 @@ use common::api::applications::SuggestedService;
 use common::api::comparison::{Difference, Part, Risk};
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{POSTGRES, server};
-use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{AdoptProtocol, Command, FailRelease, RejectionCode};
+use pacemaker_core::command::{Command, FailRelease, RejectionCode};
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::applications::view::{application_views, job_view};
-use pacemaker_views::definition::{baseline, compile};
+use pacemaker_views::definition::baseline;
+use pacemaker_views::deployment::DeploymentRequest;
 use pacemaker_views::deployment::images::define_with_images;
-use pacemaker_views::deployment::{CodeSource, DeploymentRequest};
-use pacemaker_views::releases;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, LIVE, add_workspaces, application, begin, definition, deploy, finish, hello, image_manifest, manifest,
-    requests, run, stub, submit, try_run, world_offering, world_with,
+    DEFAULT, application, begin, definition, deploy, finish, hello, image_manifest, manifest, requests, run, stub,
+    submit, world_offering, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -213,30 +211,6 @@ fn changed_directory_that_only_filled_a_volume_is_named_once() {
 }
 
 #[test]
-fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
-    let mut world = World::with_first_protocol(84, 1);
-    let protocol = ProtocolVersion(4);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
-    deploy(&mut world, DEFAULT, &manifest("", "", ""));
-    add_workspaces(&mut world);
-    super::edit(&mut world, |wanted| {
-        compile::set_key(wanted, &super::type_name("web"), "command", Some("other")).unwrap();
-    });
-
-    let original = application(&world, DEFAULT).id;
-    let content = releases::source::deployed(&world.state, original).unwrap();
-
-    let derived = requests::derive_all(&world, &requests::deployment(LIVE, content, CodeSource::Promotion(original)));
-
-    let commands = derived.unwrap().commands;
-    assert!(matches!(commands[..], [Command::Define(_), Command::Deploy(_)]), "{commands:?}");
-    for command in &commands {
-        try_run(&mut world, command).unwrap();
-    }
-    assert_eq!(definition(&world, LIVE).overrides, definition(&world, DEFAULT).overrides);
-}
-
-#[test]
 fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
     let text = manifest("", "", "");
     let mut world = world_with(&text);
@@ -247,7 +221,7 @@ fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
 
     assert_eq!(pacemaker_core::deployment::set_aside_job(&mut copy, &stub(DEFAULT), &hello()), Some(job));
 
-    let rehearsal = baseline::rehearse(copy, &[command], world.now, &world.reports).unwrap();
+    let rehearsal = baseline::rehearse(copy, &command, world.now, &world.reports).unwrap();
     assert!(rehearsal.comparison.iter().any(|effect| effect.part == Part::Code));
 }
 

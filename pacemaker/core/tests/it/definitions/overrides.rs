@@ -2,13 +2,10 @@
 
 use common::application::VersionSpec;
 use common::manifest::{Fault, parse, parse_with};
-use common::protocol::Feature;
-use pacemaker_core::command::Command;
-use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_views::definition::compile;
 
-use super::{DEFAULT, definition, hello, manifest, stub, type_name, world_with};
+use super::{manifest, type_name};
 
 /// Reads a manifest whose type `web` has one more line, and an override.
 fn read_with_override(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
@@ -84,20 +81,4 @@ fn key_of_the_application_is_removed_through_any_type() {
     compile::set_key(&mut wanted, &type_name("worker"), "keep_warm", None).unwrap();
 
     assert!(wanted.overrides.is_empty(), "{:?}", wanted.overrides);
-}
-
-#[test]
-fn override_of_a_new_key_waits_until_every_pacemaker_knows_the_key() {
-    let world = world_with(&manifest("", "", ""));
-
-    for (key, feature) in [("keep_warm", Feature::OptionalWarmth), ("buffer_uploads", Feature::BufferedUploads)] {
-        for value in ["false", "true"] {
-            let mut wanted = definition(&world, DEFAULT);
-            compile::set_key(&mut wanted, &type_name("web"), key, Some(value)).unwrap();
-
-            let define = compile::define(&world.state, &stub(DEFAULT), &hello(), wanted, Operation::Edit).unwrap();
-
-            assert_eq!(Command::Define(define).needs(), Some(feature), "{key}={value}");
-        }
-    }
 }

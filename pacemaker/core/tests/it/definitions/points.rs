@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{AdoptProtocol, Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint};
+use pacemaker_core::command::{Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint};
 use pacemaker_core::data::backups;
 use pacemaker_core::limits::{POINTS_MAX, PROTECTED_PERIOD, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::has_protection;
@@ -197,9 +197,7 @@ fn point_that_would_fill_the_disk_names_what_it_lacks_and_waits() {
 
 /// An application that was protected under protocol version 5, and has one point from then.
 fn shop_of_format_5() -> World {
-    let mut world = World::with_first_protocol(67, 1);
-    let protocol = ProtocolVersion(5);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
+    let mut world = World::with_protocol(ProtocolVersion(5), 67, 1);
 
     deploy(&mut world, DEFAULT, &shop_manifest(""));
     let application = id(&world);

@@ -78,7 +78,7 @@ pub(super) fn deployment(workspace: &str, content: DeployedSource, source: CodeS
 }
 
 /// Derives a deployment. In the registries, each image has the digest of its name.
-pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<DerivedDeployment, Rejection> {
+fn derive_all(world: &World, request: &DeploymentRequest) -> Result<DerivedDeployment, Rejection> {
     let mut images = ResolvedImages::new();
     loop {
         let surroundings = Surroundings { reports: &world.reports, images: &images, open: &open_secret };
@@ -99,9 +99,9 @@ pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<D
     }
 }
 
-/// The only command of a deployment.
+/// The command of a deployment.
 pub(super) fn derive(world: &World, request: &DeploymentRequest) -> Request {
-    derive_all(world, request).map(only_command)
+    derive_all(world, request).map(|derived| derived.command)
 }
 
 /// A deployment whose job ends without an observation, even if its manifest is planned.
@@ -109,11 +109,6 @@ pub(super) fn derive_unobserved(world: &World, request: &DeploymentRequest) -> C
     let mut command = derive(world, request).unwrap();
     let Command::Deployment(deployment) = &mut command else { panic!("{command:?} is not a deployment") };
     deployment.observation = None;
-    command
-}
-
-fn only_command(derived: DerivedDeployment) -> Command {
-    let [command] = <[Command; 1]>::try_from(derived.commands).unwrap();
     command
 }
 

@@ -138,7 +138,7 @@ impl Simulation {
     pub(crate) fn new(seed: u64, has_faults: bool) -> Self {
         let mut random = Random::new(seed);
         let nodes = random.between(1, 4);
-        let mut world = World::with_first_protocol(seed, nodes);
+        let mut world = World::with_protocol(ProtocolVersion::PREVIOUS, seed, nodes);
 
         // These times do not use the world's generator, because the regression seeds depend on its sequence.
         let upgraded = world.now.after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));

@@ -4,11 +4,10 @@ use common::api::services::BackupPlan;
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, ServiceName};
-use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups, RecordBackup,
-    RecordCleanup, Rejection, RejectionCode,
+    Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups, RecordBackup, RecordCleanup, Rejection,
+    RejectionCode,
 };
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::lookups::copies;
@@ -168,23 +167,6 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 
     let wanted = backups::pending_orders(&world.state).remove(0).order;
     assert_eq!(wanted.source().unwrap().number, 1);
-}
-
-#[test]
-fn restore_keeps_no_replaced_data_under_an_older_protocol_version() {
-    let mut world = World::with_first_protocol(175, 1);
-    let protocol = ProtocolVersion(2);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
-    let job = deploy(&mut world);
-    world.finish(job);
-    back_up(&mut world, Some("laura"));
-
-    let number = order_task(&mut world, BackupTask::Restore(None), None);
-
-    assert_eq!(number, 2, "as that release counts them");
-    record_outcome(&mut world, number, Ok(None));
-    assert_eq!(numbers(&world), [1]);
-    assert_eq!(discarded_data(&world.state), []);
 }
 
 #[test]

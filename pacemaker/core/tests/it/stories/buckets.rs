@@ -9,8 +9,8 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups, RecordBackup,
-    RecordClusterBackup, RecordRecentBackup, RecordRemovedObjects, RejectionCode,
+    AdoptBackup, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups, RecordBackup, RecordClusterBackup,
+    RecordRecentBackup, RecordRemovedObjects, RejectionCode,
 };
 use pacemaker_core::data::backups::buckets::known_objects;
 use pacemaker_core::data::backups::{self, BackupTask};
@@ -191,17 +191,14 @@ fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
 
 #[test]
 fn backups_from_before_the_upgrade_are_deleted_when_discarded() {
-    let mut world = World::with_first_protocol(78, 1);
-    let protocol = ProtocolVersion(2);
-    let adopt = |protocol| Command::AdoptProtocol(AdoptProtocol { protocol });
-    world.apply(&adopt(protocol)).unwrap();
+    let mut world = World::with_protocol(ProtocolVersion(2), 78, 1);
     let job = deploy(&mut world);
     world.finish(job);
     world.apply(&use_bucket("s3://one", &[])).unwrap();
     back_up(&mut world, "first");
     assert!(world.state.buckets().objects.is_empty());
 
-    world.apply(&adopt(ProtocolVersion(3))).unwrap();
+    world.adopt_protocol();
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "second");
 

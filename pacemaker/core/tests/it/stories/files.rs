@@ -13,8 +13,8 @@ use common::manifest::service::FILESYSTEM;
 use common::protocol::ProtocolVersion;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AdoptProtocol, AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup, PlanBackups,
-    RecordBackup, RecordServices, RejectionCode, Restart,
+    AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup, PlanBackups, RecordBackup,
+    RecordServices, RejectionCode, Restart,
 };
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::data::results::{self, MoveProgress};
@@ -383,8 +383,7 @@ fn directory_that_is_added_by_command_is_on_one_node_and_can_be_exported() {
 #[test]
 fn directory_that_was_added_before_an_upgrade_stays_where_it_was_written() {
     for is_deployment in [false, true] {
-        let mut world = World::with_first_protocol(172, 3);
-        world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(6) })).unwrap();
+        let mut world = World::with_protocol(ProtocolVersion(6), 172, 3);
         let application = deploy_and_add_directory(&mut world, 1);
         let writers = nodes_of_current_release(&world, application);
         assert_eq!(world.state.applications()[&application].data_node, None);

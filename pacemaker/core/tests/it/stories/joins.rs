@@ -52,6 +52,7 @@ impl Cluster {
             founder: Some(node(1, &[Role::Pacemaker, Role::Heart])),
         }));
         assert_eq!(outcome, Ok(Outcome::Node(NodeId(1))));
+        cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
         cluster
     }
 
@@ -118,8 +119,6 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
 #[test]
 fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     let mut cluster = Cluster::new();
-    let protocol = ProtocolVersion::CURRENT;
-    cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     // The time of the log is an hour ahead of the wall clocks.
     cluster.now = START.after(Span::seconds(3_600));
     let token = Command::CreateJoinToken(CreateJoinToken {
@@ -241,7 +240,6 @@ fn firewalls_admit_a_node_from_its_join_until_its_removal() {
 #[test]
 fn address_records_follow_the_routers_but_the_last_one_stays() {
     let mut cluster = Cluster::new();
-    cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
     for number in [2, 3] {
         cluster.create_token(&number.to_string(), &[Role::Router]);
         cluster.join(&number.to_string(), number, &[Role::Router]).unwrap();
@@ -275,7 +273,6 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
 #[test]
 fn second_refusal_of_a_certificate_is_an_alert() {
     let mut cluster = Cluster::new();
-    cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
     for alerts in [0, 1] {
         let failure = json!({ "name": "paasmaker.cluster.test", "why": "no", "again": 0, "is_refusal": true });
         cluster.send(json!({ "NoteCertificateFailure": failure }));
@@ -286,8 +283,6 @@ fn second_refusal_of_a_certificate_is_an_alert() {
 #[test]
 fn cluster_whose_founder_cannot_isolate_asks_for_a_choice() {
     let mut cluster = Cluster::new();
-    let protocol = ProtocolVersion::CURRENT;
-    cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     let switch = |is_on| Command::ChangeIsolation(ChangeIsolation { change: IsolationChange::Switch { is_on } });
 
     let undecided = isolation_problems(&cluster.state);

@@ -13,8 +13,8 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AdoptProtocol, Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices,
-    RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
+    Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices, RegisterNode,
+    RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::lookups::managed_servers::{self, ServerState};
@@ -277,8 +277,7 @@ fn machine_that_comes_back_brings_its_data_back() {
 
 #[test]
 fn upgrade_does_not_stop_an_application_that_runs_without_its_lost_data() {
-    let mut world = World::with_first_protocol(85, 3);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(6) })).unwrap();
+    let world = World::with_protocol(ProtocolVersion(6), 85, 3);
     let (mut world, spec) = shop_in(world, POSTGRES);
     lose_node(&mut world, &spec);
 

@@ -1,5 +1,6 @@
 //! Hostnames, and sentences that name what is waited for.
 
+use common::protocol::ProtocolVersion;
 use std::collections::BTreeMap;
 
 use pacemaker_core::command::{Command, CreateWorkspace, Deploy, RejectionCode};
@@ -38,7 +39,7 @@ fn hostname_belongs_to_one_application() {
 
 #[test]
 fn generated_hostnames_are_reserved_before_their_application_is_deployed() {
-    let mut world = World::with_first_protocol(19, 1);
+    let mut world = World::with_protocol(ProtocolVersion::FIRST, 19, 1);
     let type_with = |hostname: &str| with_hostname(instance_type("web", 1), hostname);
     let early = version_spec("early", vec![type_with("web.shop.live.cluster.test")]);
     world.deploy_ok(&early);
@@ -96,8 +97,6 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
 
     let refusal = deploy_below(World::new(18, 1)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken, "{refusal}");
-    let before = deploy_below(World::with_first_protocol(18, 1));
-    assert!(before.is_ok(), "the first release allows it: {before:?}");
 }
 
 #[test]

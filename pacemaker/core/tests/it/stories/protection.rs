@@ -1,15 +1,15 @@
 //! Points to return to, and the backups that they depend on.
 
+use common::digest::Digest;
 use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{AdoptProtocol, Command, DeleteBackup, MarkPoint, Protect};
+use pacemaker_core::command::{Command, DeleteBackup, MakePoint, MarkPoint, Protect};
 use pacemaker_core::data::backups;
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::lookups::backups::can_back_up;
-use pacemaker_core::protection::marks::plan_mark;
-use pacemaker_core::protection::plan::PointPlan;
+use pacemaker_core::protection::plan::{GapHandling, PointDepth, PointPlan, PointRequest, plan_point};
 use pacemaker_views::protection::protection_view;
 
 use super::backups::{back_up, numbers, record_outcome, restore, service, world};
@@ -27,10 +27,24 @@ pub(crate) fn protect(world: &mut World, application: ApplicationId) {
     world.apply(&Command::Protect(protect)).unwrap();
 }
 
+fn request(application: ApplicationId) -> PointRequest {
+    PointRequest { application, depth: PointDepth::Recent, id: Digest::of(b"request"), disk: None }
+}
+
+fn make_point(world: &mut World, application: ApplicationId) {
+    let before = Some("agent: deploy".to_owned());
+    world.apply(&Command::MakePoint(MakePoint { request: request(application), before })).unwrap();
+}
+
+/// The readiness for a point now.
+pub(crate) fn readiness(world: &World) -> PointPlan {
+    plan_point(&world.state, &request(SHOP), world.now)
+}
+
 /// The readiness for a point at a time when no existing backup is recent.
 fn readiness_later(world: &World) -> PointPlan {
     let later = world.now.after(RECENT_BACKUP).after(Span::seconds(1));
-    plan_mark(&world.state, SHOP, later)
+    plan_point(&world.state, &request(SHOP), later)
 }
 
 #[test]
@@ -47,16 +61,16 @@ fn flood_of_backups_displaces_none_of_a_protected_application() {
 }
 
 #[test]
-fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
+fn failed_backup_leaves_a_gap_in_a_point_until_it_can_be_tried_again() {
     let mut world = world(322);
     protect(&mut world, SHOP);
-    let order_backups = MarkPoint { application: SHOP, before: None };
-    world.apply(&Command::MarkPoint(order_backups)).unwrap();
+    let order_backups = MakePoint { request: request(SHOP), before: None };
+    world.apply(&Command::MakePoint(order_backups)).unwrap();
     let order = backups::pending_orders(&world.state)[0].order.order;
 
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
 
-    let gaps = plan_mark(&world.state, SHOP, world.now).gaps;
+    let gaps = readiness(&world).gaps;
     assert!(gaps[0].reason.ends_with("the disk is full"), "{gaps:?}");
     assert_eq!(readiness_later(&world).to_back_up, [service()]);
 }
@@ -64,9 +78,7 @@ fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
 #[test]
 fn service_that_was_detached_long_ago_does_not_prevent_points() {
     // Later protocol versions keep the last release that has the service's credentials.
-    let mut world = World::with_first_protocol(323, 1);
-    let protocol = ProtocolVersion(2);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
+    let mut world = World::with_protocol(ProtocolVersion(2), 323, 1);
     let job = deploy(&mut world);
     world.finish(job);
     back_up(&mut world, None);
@@ -83,21 +95,20 @@ fn service_that_was_detached_long_ago_does_not_prevent_points() {
 }
 
 #[test]
-fn lost_data_makes_a_point_impossible() {
+fn lost_data_leaves_a_gap_in_a_point() {
     let (mut world, spec) = shop(324, POSTGRES);
     lose_node(&mut world, &spec);
 
     protect(&mut world, SHOP);
 
     let readiness = readiness_later(&world);
-    assert!(!readiness.is_possible(), "{readiness:?}");
+    assert!(readiness.gaps.iter().any(|gap| gap.handling == GapHandling::Wait), "{readiness:?}");
 }
 
 #[test]
 fn point_after_a_restore_needs_a_backup_of_the_restored_data() {
     let mut world = world(325);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| plan_mark(&world.state, SHOP, world.now);
     back_up(&mut world, None);
     back_up(&mut world, None);
 
@@ -110,13 +121,14 @@ fn point_after_a_restore_needs_a_backup_of_the_restored_data() {
 }
 
 #[test]
-fn flood_of_releases_does_not_displace_the_release_of_a_point() {
-    let mut world = World::new(326, 1);
+fn flood_of_releases_does_not_displace_the_release_of_a_point_of_format_5() {
+    let mut world = World::with_protocol(ProtocolVersion(5), 326, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let first = world.state.applications()[&application].current.unwrap();
     protect(&mut world, application);
     let mark = MarkPoint { application, before: Some("agent: deploy".to_owned()) };
     world.apply(&Command::MarkPoint(mark)).unwrap();
+    world.adopt_protocol();
 
     for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
         world.deploy_ok(&hello(1));
@@ -131,8 +143,7 @@ fn deleted_backup_leaves_only_the_points_that_had_it() {
     protect(&mut world, SHOP);
     for _ in 0..2 {
         back_up(&mut world, None);
-        let mark = MarkPoint { application: SHOP, before: Some("agent: deploy".to_owned()) };
-        world.apply(&Command::MarkPoint(mark)).unwrap();
+        make_point(&mut world, SHOP);
     }
 
     let delete = DeleteBackup { application: SHOP, service: service(), number: 1 };

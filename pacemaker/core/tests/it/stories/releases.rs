@@ -1,11 +1,9 @@
-//! Pacemakers with two protocol versions: what is refused, and what stays the same.
+//! Requests that are repeated across an upgrade.
 
-use common::protocol::Feature;
-use common::time::Span;
+use common::protocol::ProtocolVersion;
 use pacemaker_core::command::{Command, CreateWorkspace, Rejection, RejectionCode};
 
-use super::hello;
-use crate::world::{Behaviour, World};
+use crate::world::World;
 
 fn create(stub: &str) -> Command {
     Command::CreateWorkspace(CreateWorkspace {
@@ -16,36 +14,8 @@ fn create(stub: &str) -> Command {
 }
 
 #[test]
-fn new_features_are_refused_until_every_pacemaker_supports_them() {
-    let mut world = World::with_first_protocol(71, 1);
-    let new_command = create("one").with_key("key").with_fingerprint().unwrap();
-    assert_eq!(new_command.needs(), Some(Feature::Fingerprints));
-
-    let refusal = world.apply(&new_command).unwrap_err();
-
-    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
-    assert!(refusal.message.contains("install the new pm"), "{refusal}");
-    world.adopt_protocol();
-    world.apply(&new_command).unwrap();
-}
-
-#[test]
-fn timeouts_are_refused_while_a_pacemaker_would_drop_them() {
-    let mut world = World::with_first_protocol(73, 1);
-    let mut spec = hello(1);
-    spec.instance_types[0].timeouts.answer = Some(Span::seconds(90));
-
-    let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
-
-    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
-    assert!(refusal.message.contains("`timeouts`"), "{refusal}");
-    world.adopt_protocol();
-    world.deploy_ok(&spec);
-}
-
-#[test]
 fn request_repeated_after_an_upgrade_stays_idempotent() {
-    let mut world = World::with_first_protocol(72, 1);
+    let mut world = World::with_protocol(ProtocolVersion::FIRST, 72, 1);
     let created = world.apply(&create("one").with_key("key")).unwrap();
 
     world.adopt_protocol();

@@ -4,7 +4,7 @@ use common::api::applications::ServiceView;
 use common::api::backups::BackupReason;
 use common::protocol::ProtocolVersion;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{AdoptProtocol, Command, DeleteBackup, OrderBackup};
+use pacemaker_core::command::{Command, DeleteBackup, OrderBackup};
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_views::applications::view::application_view;
@@ -68,8 +68,7 @@ fn protected_application_keeps_all_replaced_data() {
 
 #[test]
 fn copies_from_before_an_upgrade_stay_until_a_restore_names_them() {
-    let mut world = World::with_first_protocol(304, 1);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(6) })).unwrap();
+    let mut world = World::with_protocol(ProtocolVersion(6), 304, 1);
     let job = deploy(&mut world);
     world.finish(job);
     restore_repeatedly(&mut world, 9);

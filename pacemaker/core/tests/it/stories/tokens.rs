@@ -4,11 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::digest::Digest;
 use common::id::WorkspaceId;
-use common::protocol::{Feature, ProtocolVersion};
 use common::rights::UserRole;
-use pacemaker_core::command::{
-    AdoptProtocol, Command, CreateToken, CreateWorkspace, DeleteWorkspace, RejectionCode, RemoveUser,
-};
+use pacemaker_core::command::{Command, CreateToken, CreateWorkspace, DeleteWorkspace, RejectionCode, RemoveUser};
 use pacemaker_core::limits::WORKSPACES_PER_TOKEN_MAX;
 use pacemaker_core::records::users::{Grant, Scope};
 use pacemaker_core::users::{holder, rights};
@@ -91,18 +88,4 @@ fn other_workspaces_are_limited_and_need_a_workspace_as_the_scope() {
 
     assert_eq!(for_cluster.unwrap_err().code, RejectionCode::Invalid);
     assert_eq!(over_limit.unwrap_err().code, RejectionCode::LimitExceeded);
-}
-
-#[test]
-fn token_names_several_workspaces_only_once_every_pacemaker_supports_that() {
-    let mut world = World::with_first_protocol(1, 1);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(6) })).unwrap();
-    let [test, live] = ["test", "live"].map(|name| create_workspace(&mut world, name));
-    let for_both = Command::CreateToken(token(Scope::Workspace(test), [live].into()));
-
-    let refusal = world.apply(&for_both).unwrap_err();
-
-    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
-    assert_eq!(for_both.needs(), Some(Feature::TokenWorkspaces));
-    world.apply(&Command::CreateToken(token(Scope::Workspace(test), BTreeSet::new()))).unwrap();
 }

@@ -91,7 +91,7 @@ fn rollback_after_an_update_warns_about_the_data_and_names_its_set() {
     world.finish(job);
     let rollback = Command::Rollback(Rollback { application: SHOP });
 
-    let rehearsal = baseline::rehearse(world.state.clone(), &[rollback], world.now, &world.reports);
+    let rehearsal = baseline::rehearse(world.state.clone(), &rollback, world.now, &world.reports);
 
     let comparison = rehearsal.unwrap().comparison;
     let warning = comparison.iter().find(|effect| effect.needs_consent()).unwrap();

@@ -6,7 +6,6 @@ use common::time::Span;
 use common::toolchain::{Tool, ToolView};
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, RestartServer, UpgradeServer};
 use pacemaker_core::data::upgrades::{UpgradeOutcome, upgrade_of};
-use pacemaker_core::protection::marks::plan_mark;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
@@ -15,7 +14,7 @@ use pacemaker_views::data::upgrades;
 
 use super::archives::base;
 use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
-use super::protection::protect;
+use super::protection::{protect, readiness};
 use crate::world::{Behaviour, World};
 
 const SERVER: ApplicationId = ApplicationId(2);
@@ -123,7 +122,6 @@ fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
     let mut world = world_at_switch_step();
     base(&mut world);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| plan_mark(&world.state, SHOP, world.now);
     assert_ne!(readiness(&world).services, [(name(), None)].into());
 
     world.now = world.now.after(Span::seconds(1));

@@ -2,10 +2,9 @@
 
 use common::application::VersionSpec;
 use common::id::ApplicationId;
-use pacemaker_core::command::RejectionCode;
 
 use super::hello;
-use crate::world::{Behaviour, World};
+use crate::world::World;
 
 const ADVICE: &str = "`pm set hello --type web buffer_uploads=true`";
 
@@ -40,14 +39,4 @@ fn why_advises_the_key_until_the_routers_have_it() {
     let lines = explain_slow_uploads(&mut world, application);
     assert!(!lines.contains("upload"), "{lines}");
     assert!(is_buffered(&world));
-}
-
-#[test]
-fn key_is_refused_while_a_pacemaker_would_drop_it() {
-    let mut world = World::with_first_protocol(82, 1);
-
-    let refusal = world.deploy(&buffering(), Behaviour::Good, true).unwrap_err();
-
-    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
-    assert!(refusal.message.contains("`buffer_uploads`"), "{refusal}");
 }

@@ -5,6 +5,7 @@ use common::application::VersionSpec;
 use common::id::{InstanceId, VersionNumber};
 use common::instance::InstanceState;
 use common::job::JobState;
+use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{Command, RejectionCode, Restart, Rollback, StartVersion, StopVersion};
 use pacemaker_core::records::applications::VersionTarget;
@@ -143,8 +144,8 @@ fn restart_replaces_workers_at_the_switch() {
 }
 
 #[test]
-fn old_workers_stay_for_the_watch_window_under_protocol_version_1() {
-    let mut world = World::with_first_protocol(85, 1);
+fn upgrade_stops_the_old_workers_that_protocol_version_1_has_kept_warm() {
+    let mut world = World::with_protocol(ProtocolVersion::FIRST, 85, 1);
     let first = world.deploy_ok(&with_worker());
     let second = world.deploy_ok(&with_worker());
     world.run_for(SETTINGS.watch_window.0 / 2);

@@ -9,7 +9,6 @@ use std::io;
 use std::time::Duration;
 
 use common::api::buckets::UnknownBackup;
-use common::protocol::Feature;
 use common::time::Span;
 use futures_util::StreamExt as _;
 use node::tls::wall_clock;
@@ -160,23 +159,21 @@ impl ScheduledBackups {
         let target = self.open_target()?;
         let BackupTarget { bucket, store, cluster, key } = &target;
         keys::publish(store, cluster, key).await?;
-        let shares_packages = self.writer.replica.read(|state| state.supports(Feature::CompleteClusterBackups));
 
         let snapshot = self.writer.snapshot(AuthorityKey::Locked(key.clone())).await?;
         let at = snapshot.index.at;
         let object = archive_object(cluster, at) + store.suffix();
 
         let bytes = match store.list(&folder(cluster)).await {
-            Ok(objects) if shares_packages => {
+            Ok(objects) => {
                 let sizes = objects.into_iter().map(|object| (object.object, object.size)).collect();
                 self.upload_packages(&target, snapshot, &sizes).await?
             }
             // A key that may not list the bucket can still write whole archives.
-            Err(error) if shares_packages => {
+            Err(error) => {
                 tracing::warn!(bucket, %error, "could not list the bucket: uploading a whole cluster backup");
                 self.writer.archive_of(snapshot)?
             }
-            Ok(_) | Err(_) => self.writer.archive_of(snapshot)?,
         };
         let size = store.write(&object, bytes).await?.size;
 
@@ -189,11 +186,7 @@ impl ScheduledBackups {
         };
 
         let missing = backup.missing_packages();
-        let checked = if shares_packages && check == BackupCheck::Everything {
-            self.check(store, &mut backup).await
-        } else {
-            Ok(())
-        };
+        let checked = if check == BackupCheck::Everything { self.check(store, &mut backup).await } else { Ok(()) };
         let fault = checked.err().map(|error| format!("its check found that {}", host::error_chain(&error)));
         Ok(ClusterBackup { bucket: *bucket, object, at, size, missing, fault })
     }

@@ -3,7 +3,6 @@
 use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
 use common::api::data_copies::DataCopy;
 use common::id::{ApplicationId, Generation};
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::cluster::INTERVAL_MIN;
@@ -87,7 +86,7 @@ pub(crate) fn problem_of_pause(state: &State, now: Timestamp) -> Option<String> 
 
 /// The applications whose services must be backed up before the next backup of the cluster.
 pub fn due_before_cluster_backup(state: &State, now: Timestamp) -> Vec<ApplicationId> {
-    if !state.cluster_backups().includes_services() || !state.supports(Feature::CompleteClusterBackups) {
+    if !state.cluster_backups().includes_services() {
         return Vec::new();
     }
 
@@ -166,7 +165,7 @@ pub fn unsaved_change(state: &State, now: Timestamp) -> Option<Generation> {
     let last = backups.kept.last()?;
 
     let is_paused = paused_until(state, now).is_some();
-    if is_paused || state.buckets().current != Some(last.bucket) || !state.supports(Feature::RecentClusterBackups) {
+    if is_paused || state.buckets().current != Some(last.bucket) {
         return None;
     }
 

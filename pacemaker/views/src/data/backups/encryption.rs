@@ -3,7 +3,6 @@
 use common::api::buckets::ENCRYPTED_SUFFIX;
 use common::api::services::BackupPlan;
 use common::id::ServiceName;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly;
@@ -34,11 +33,11 @@ pub fn advice_on_encryption(state: &State, now: Timestamp) -> Option<String> {
         return describe_removals(&removals(state, now), now);
     }
 
-    let upgrade = if state.supports(Feature::EncryptedBuckets) { "" } else { "After `pm cluster upgrade`, " };
-    Some(format!(
+    Some(
         "The bucket is not encrypted, so anyone with access to it can read all code and data. \
-         {upgrade}`pm cluster backup --encrypt` turns encryption on."
-    ))
+         `pm cluster backup --encrypt` turns encryption on."
+            .to_owned(),
+    )
 }
 
 fn describe_removals(removals: &[Removal], now: Timestamp) -> Option<String> {

@@ -4,7 +4,6 @@ use common::api::backups::FileConsistency;
 use common::api::services::{BackupPlan, FailingBackup};
 use common::application::image::VOLUMES;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly;
@@ -94,7 +93,7 @@ pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
 
 /// The services that should have backups, but none that a test has restored. Failures are reported on their own.
 fn unproven_backups(state: &State, application: &Application, now: Timestamp) -> Vec<String> {
-    if !state.supports(Feature::TemporaryBackups) || application.current.is_none() {
+    if application.current.is_none() {
         return Vec::new();
     }
 

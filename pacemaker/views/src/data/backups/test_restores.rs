@@ -7,7 +7,6 @@ use common::api::backups::{TestDepth, TestRestore};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::database;
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::{final_backups, nightly};
@@ -106,20 +105,13 @@ fn next_test(backups: &Backups, has_schema: bool, now: Timestamp) -> Option<Next
 
 /// The backups that should be tested now.
 pub fn due_tests(state: &State, now: Timestamp) -> Vec<DueTest> {
-    if !state.supports(Feature::TemporaryBackups) {
-        return Vec::new();
-    }
-
     nightly::all_backups(state)
         .filter_map(|(application, service, backups)| {
             let kind = service_kinds::kind_by_name(state, application, service)?;
             let has_schema = database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
             let (backup, depth, can_wait) = match next_test(backups, has_schema, now) {
                 Some(test) => (test.backup.clone(), test.depth, test.can_wait),
-                None if state.supports(Feature::IndependentRestores) => {
-                    (untested_archive(backups, now)?, TestDepth::Full, false)
-                }
-                None => return None,
+                None => (untested_archive(backups, now)?, TestDepth::Full, false),
             };
 
             may_test(state, application.id, service).then(|| DueTest {

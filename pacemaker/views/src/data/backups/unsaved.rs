@@ -5,7 +5,6 @@
 
 use common::api::services::OrderView;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::lookups::copies::copies_of;
@@ -76,9 +75,7 @@ pub(crate) fn problems_of_unsaved_services(state: &State, now: Timestamp) -> Vec
 
 /// True if the cluster backs itself up into a bucket, with its services.
 fn is_scheduled(state: &State) -> bool {
-    state.cluster_backups().every.is_some()
-        && state.buckets().current.is_some()
-        && state.supports(Feature::CompleteClusterBackups)
+    state.cluster_backups().every.is_some() && state.buckets().current.is_some()
 }
 
 fn needed_services<'a>(state: &'a State, application: &'a Application) -> impl Iterator<Item = &'a ServiceName> {

@@ -1,7 +1,6 @@
 //! The files that must leave a node that is being drained, and the commands that move them.
 
 use common::id::{ApplicationId, NodeId};
-use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::MoveFiles;
 use pacemaker_core::data::standbys::files::{active_standby, node_of_steady_files};
@@ -14,7 +13,6 @@ use pacemaker_core::records::users::PLATFORM;
 pub fn drained_node_of(state: &State, owner: &Application) -> Option<NodeId> {
     owner.data_node.filter(|node| {
         takeovers::is_being_emptied(state, *node)
-            && state.supports(Feature::LiveMoves)
             && owner.replication.is_none()
             && node_of_steady_files(state, owner).is_some()
     })

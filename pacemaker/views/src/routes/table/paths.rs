@@ -1,6 +1,5 @@
 //! Resolves the paths that link to another application's route when the table is read, and explains dead links.
 
-use common::protocol::Feature;
 use common::routing_table::Route;
 use common::rules::PathRoute;
 use pacemaker_core::State;
@@ -22,11 +21,7 @@ pub(super) fn with_links(state: &State, stored: &Route) -> Route {
         if let Some(link) = &path.rules.link
             && let Some(target) = linked_route(state, link, &stored.application_name)
         {
-            let mut target = target.clone();
-            if !state.supports(Feature::MountedRedirects) {
-                target.rules.redirects.clear();
-            }
-            mount(&mut route, prefix, path.rules.strip.as_deref().unwrap_or_default(), target);
+            mount(&mut route, prefix, path.rules.strip.as_deref().unwrap_or_default(), target.clone());
         }
     }
 

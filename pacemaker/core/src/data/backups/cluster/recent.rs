@@ -3,7 +3,6 @@
 //! They back up no services, and only replace each other.
 
 use common::id::Generation;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::buckets;
@@ -28,8 +27,6 @@ pub struct RecordRecentBackup {
 }
 
 impl LogCommand for RecordRecentBackup {
-    const NEEDS: Option<Feature> = Some(Feature::RecentClusterBackups);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

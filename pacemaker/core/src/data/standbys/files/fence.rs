@@ -13,7 +13,6 @@
 use std::net::SocketAddr;
 
 use common::id::ApplicationId;
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::file_copies;
@@ -55,8 +54,6 @@ pub enum FenceStep {
 }
 
 impl LogCommand for StepFence {
-    const NEEDS: Option<Feature> = Some(Feature::AutomaticTakeovers);
-
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceState;
-use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +24,7 @@ use crate::lookups::{copies, data_owners, service_kinds};
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::Move;
+use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -42,8 +42,6 @@ pub struct RecordRescue {
 }
 
 impl LogCommand for RecordRescue {
-    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
-
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let (application, service) = data_owners::service_with_files(state, self.application)?;
         let node = state.describe_node(self.from);
@@ -68,7 +66,7 @@ impl LogCommand for RecordRescue {
             }
         });
 
-        let is_dated = change.state.supports(Feature::SetAsideCopies);
+        let is_dated = change.state.follows(ReplayRule::SetAsideCopies);
         let owner = change.state.find_application(id)?;
         // The backups of a server that runs from an image are files too, but its service cannot have named copies.
         let served = owner
@@ -149,7 +147,7 @@ pub(crate) fn record_arrival(change: &mut Transition<'_>, id: ApplicationId, mov
     let copied_at = change.state.applications.get(&id).and_then(|owner| owner.file_standby.complete).map(|(_, at)| at);
     let silent_since = change.state.nodes.get(&moves.from).and_then(|node| node.silent_since);
     let written_before = match silent_since.max(copied_at) {
-        Some(at) if change.state.supports(Feature::SetAsideCopies) => at,
+        Some(at) if change.state.follows(ReplayRule::SetAsideCopies) => at,
         Some(_) | None => change.now(),
     };
 
@@ -170,7 +168,7 @@ pub(crate) fn record_arrival(change: &mut Transition<'_>, id: ApplicationId, mov
     owner.lost.clear();
 
     // A standby does not have the files that were set aside. They come with the old machine's files.
-    let is_awaited = has_source && change.state.supports(Feature::SetAsideCopies);
+    let is_awaited = has_source && change.state.follows(ReplayRule::SetAsideCopies);
     file_copies::update_set_aside(change, id, |backups| {
         for backup in backups.iter_mut().filter(|backup| is_awaited && !backup.is_stored()) {
             backup.left_on.get_or_insert(moves.from);

@@ -1,20 +1,11 @@
 //! Crons that are added by command.
 
 use common::id::ApplicationId;
-use common::protocol::ProtocolVersion;
-use pacemaker_core::command::{AddCron, AdoptProtocol, Command, RejectionCode, RemoveCron};
+use pacemaker_core::command::{AddCron, Command, RejectionCode, RemoveCron};
 use pacemaker_core::invariants::crons::active_cron_runs;
 use pacemaker_views::crons::views;
 
 use crate::crons::world::{CronWorld, MINUTE, SECOND, START, cron, with_crons};
-
-fn new_world() -> CronWorld {
-    let mut world = CronWorld::new(1);
-    let protocol = ProtocolVersion(3);
-    let adopt = Command::AdoptProtocol(AdoptProtocol { protocol });
-    world.apply(&adopt).unwrap();
-    world
-}
 
 fn add(application: ApplicationId, name: &str, runspec: &str) -> Command {
     Command::AddCron(AddCron { application, instance_type: None, spec: Box::new(cron(name, runspec)) })
@@ -27,7 +18,7 @@ fn remove(application: ApplicationId, name: &str) -> Command {
 
 #[test]
 fn added_cron_runs_across_deployments_until_it_is_removed() {
-    let mut world = new_world();
+    let mut world = CronWorld::new(1);
     let spec = with_crons("hello", Vec::new());
     let application = world.deploy(&spec);
 
@@ -45,7 +36,7 @@ fn added_cron_runs_across_deployments_until_it_is_removed() {
 
 #[test]
 fn added_cron_overrides_a_later_one_of_the_manifest_until_it_is_removed() {
-    let mut world = new_world();
+    let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", Vec::new()));
     world.apply(&add(application, "tick", "@yearly")).unwrap();
 
@@ -60,7 +51,7 @@ fn added_cron_overrides_a_later_one_of_the_manifest_until_it_is_removed() {
 
 #[test]
 fn cron_of_the_manifest_is_neither_replaced_nor_removed() {
-    let mut world = new_world();
+    let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "@daily")]));
 
     let added = world.apply(&add(application, "tick", "@hourly"));
@@ -72,7 +63,7 @@ fn cron_of_the_manifest_is_neither_replaced_nor_removed() {
 
 #[test]
 fn run_in_progress_finishes_after_its_cron_is_removed() {
-    let mut world = new_world();
+    let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", Vec::new()));
     world.apply(&add(application, "tick", "* * * * *")).unwrap();
     world.duration = (20 * SECOND, 20 * SECOND);

@@ -6,11 +6,10 @@ use common::api::runs::{CommandOrigin, RunEnd};
 use common::application::{CronSpec, Overlap, VersionSpec};
 use common::assignment::{AssignedCommand, CommandEnd, HeartReport};
 use common::id::{ApplicationId, Generation, NodeId, RunId, VersionNumber};
-use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AbortCronRun, Act, AdoptProtocol, AssignCronCommand, Command, DeleteApplication, DrainNode, RejectionCode,
-    RemoveNode, ReportCronRuns, Restart, Rollback, SetStopped,
+    AbortCronRun, Act, AssignCronCommand, Command, DeleteApplication, DrainNode, RejectionCode, RemoveNode,
+    ReportCronRuns, Restart, Rollback, SetStopped,
 };
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::node_reports::NodeReports;
@@ -39,7 +38,6 @@ fn spec(cron: CronSpec) -> VersionSpec {
 /// A cluster with a running command of this cron.
 fn running(cron: CronSpec) -> (CronWorld, ApplicationId, RunId) {
     let mut world = CronWorld::new(1);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
     let application = world.deploy(&spec(cron));
 
     world.start_run(application, "report").unwrap();

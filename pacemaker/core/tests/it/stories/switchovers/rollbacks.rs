@@ -4,9 +4,8 @@ use common::api::VersionState;
 use common::application::VersionSpec;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::job::JobState;
-use common::protocol::ProtocolVersion;
 use common::workspace::WorkspaceLimits;
-use pacemaker_core::command::{AdoptProtocol, Command, LimitWorkspace, PromoteVersion, Rollback, Scale};
+use pacemaker_core::command::{Command, LimitWorkspace, PromoteVersion, Rollback, Scale};
 
 use crate::stories::workers::with_worker;
 use crate::stories::{current, hello, job_of, state_of};
@@ -105,21 +104,6 @@ fn rollback_that_would_exceed_a_limit_adds_no_instances() {
     roll_back(&mut world, first.application);
 
     assert_eq!(settled_processes(&mut world), ["r1 web", "r1 work"]);
-}
-
-#[test]
-fn rollback_restores_quantities_and_keeps_the_rejected_release_warm_under_protocol_version_6() {
-    let mut world = World::with_first_protocol(94, 1);
-    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(6) })).unwrap();
-    let first = world.deploy_ok(&hello(1));
-    let second = world.deploy_ok(&hello(1));
-    scale(&mut world, first.application, "web", 2);
-
-    roll_back(&mut world, first.application);
-
-    let application = &world.state.applications()[&first.application];
-    assert_eq!(application.warm.map(|warm| warm.version), Some(second.version));
-    assert_eq!(application.current_version().unwrap().quantities.values().sum::<u32>(), 1);
 }
 
 /// G3

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use common::id::{ApplicationId, NodeId};
 use common::instance::InstanceState;
-use common::protocol::Feature;
 use common::replication::{Partner, ServerDuty, ServerRole, ServerStage, ServerStatus, SupervisorRequest};
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
@@ -279,7 +278,7 @@ impl Pair<'_> {
 
     /// The next step of a planned switchover, which holds new connections before it promotes the standby.
     fn switchover_step(&self, reason: &str) -> ReplicationStep {
-        if !self.record.holds_clients && self.state.supports(Feature::HeldClients) {
+        if !self.record.holds_clients {
             return ReplicationStep::HoldClients;
         }
         ReplicationStep::Promote(reason.to_owned())
