@@ -11,7 +11,7 @@ fn main() -> io::Result<()> {
     }
 
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
-    let mut paths = vec![PathBuf::from("README.md")];
+    let mut paths = vec![PathBuf::from("README.md"), PathBuf::from("CHANGELOG.md")];
     let mut directories = vec![PathBuf::from("docs")];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(root.join(&directory))? {

@@ -109,7 +109,7 @@ mod tests {
 
         let link = parts.join("/");
         let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
-        let is_served = path == "README.md" || path.starts_with("docs/");
+        let is_served = ["README.md", "CHANGELOG.md"].contains(&path) || path.starts_with("docs/");
         let bytes = if is_served { std::fs::read(format!("{REPOSITORY}/{path}")).ok() } else { None };
         let bytes = bytes.unwrap_or_else(|| panic!("{link} is not served"));
 
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn links_within_the_manual_lead_to_its_sections() {
-        for path in all_pages().chain(["README.md", "docs/README.md"].map(str::to_owned)) {
+        for path in all_pages().chain(["README.md", "CHANGELOG.md", "docs/README.md"].map(str::to_owned)) {
             let text = std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
             let directory = path.trim_end_matches(|character| character != '/');
             for event in Parser::new_ext(&text, Options::ENABLE_TABLES) {
