@@ -16,7 +16,6 @@ macro_rules! features {
         }
 
         impl Feature {
-
             /// The first protocol version that has it.
             pub const fn since(self) -> ProtocolVersion {
                 match self {

@@ -10,6 +10,7 @@ use common::id::NodeId;
 use common::manifest::runtime;
 use common::manifest::service::server;
 use common::node::{Node, NodeDescription, NodeState, Role};
+use common::protocol::Feature;
 use common::software;
 use common::toolchain::ToolSpec;
 
