@@ -22,6 +22,8 @@ struct Story {
 }
 
 struct Entry {
+    /// The number of its line in the file.
+    line: usize,
     context: ApplyContext,
     /// The command as the release has encoded it.
     encoded: Vec<u8>,
@@ -31,11 +33,12 @@ struct Entry {
 }
 
 impl Entry {
-    fn parse(line: &str) -> Self {
-        let [index, time, command, outcome, digest] = line.split(' ').collect::<Vec<_>>()[..] else {
-            panic!("an entry has five fields: {line}");
+    fn parse(line: usize, text: &str) -> Self {
+        let [index, time, command, outcome, digest] = text.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("an entry has five fields: {text}");
         };
         Self {
+            line,
             context: ApplyContext { index: Generation(index.parse().unwrap()), now: Timestamp(time.parse().unwrap()) },
             encoded: data_encoding::HEXLOWER.decode(command.as_bytes()).unwrap(),
             is_accepted: outcome == "accepted",
@@ -55,20 +58,33 @@ fn stories(protocol: u32) -> Vec<Story> {
     let text = String::from_utf8(zstd::decode_all(compressed.as_slice()).unwrap()).unwrap();
 
     let mut stories: Vec<Story> = Vec::new();
-    for line in text.lines() {
+    for (number, line) in (1..).zip(text.lines()) {
         match line.strip_prefix("story ") {
             Some(name) => stories.push(Story { name: name.to_owned(), entries: Vec::new() }),
-            None => stories.last_mut().unwrap().entries.push(Entry::parse(line)),
+            None => stories.last_mut().unwrap().entries.push(Entry::parse(number, line)),
         }
     }
     stories
 }
 
+/// The lines of a log that `never-logged.txt` lists.
+fn never_logged(protocol: u32) -> BTreeSet<usize> {
+    let prefix = format!("{protocol}: ");
+    let lists = include_str!("never-logged.txt").lines().filter_map(|line| line.strip_prefix(&prefix));
+    lists.flat_map(str::split_whitespace).map(|number| number.parse().unwrap()).collect()
+}
+
 fn replay(protocol: u32) {
+    let never_logged = never_logged(protocol);
     for Story { name, entries } in stories(protocol) {
         let mut state = State::default();
         for (position, entry) in (1..).zip(entries) {
             let command = entry.command();
+            assert!(command.needs().is_none(), "entry {position} of `{name}` now needs a later protocol: {command:?}");
+            if never_logged.contains(&entry.line) {
+                assert!(!entry.is_accepted, "entry {position} of `{name}` was accepted, so it must be replayed");
+                continue;
+            }
 
             let outcome = state.apply(&command, &entry.context);
 
