@@ -86,6 +86,8 @@ impl Requirement {
 fn leads_to_adoption(command: &Command) -> bool {
     match command {
         Command::Once(once) => leads_to_adoption(&once.command),
+        // A pacemaker may come back at another address, where the leader must reach it.
+        Command::DescribeNode(_) => command.needs().is_none(),
         // In a cluster with protected applications, the removal of a lost pacemaker needs an approval.
         Command::AskApproval(_)
         | Command::DecideApproval(_)

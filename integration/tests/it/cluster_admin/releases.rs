@@ -231,6 +231,7 @@ impl Admin {
 #[tokio::test]
 async fn three_servers_of_format_6_come_back_after_they_are_restarted_together() -> Result<()> {
     come_back_together().await?;
+    come_back_with_a_new_address().await?;
     come_back_without_a_lost_server().await?;
     come_back_without_a_majority().await
 }
@@ -244,6 +245,18 @@ async fn come_back_together() -> Result<()> {
     admin.wait_for_nodes(3).await?;
     admin.check_old_cluster_is_whole().await?;
     admin.pm(&["restart", "hello"]).await?.success()?;
+    admin.wait_for_hello(&[1, 2, 3]).await
+}
+
+async fn come_back_with_a_new_address() -> Result<()> {
+    let mut admin = start_two_old_servers().await?;
+    let data = format!("--data-dir={}", admin.data(3).display());
+    let [advertise, listen] = ["advertise", "listen"].map(|flag| format!("--{flag}={}", admin.api(4)));
+
+    let child = admin.agent(3, &[&data, &advertise, &listen])?.spawn()?;
+    admin.agents.push((3, child));
+
+    admin.check_old_cluster_is_whole().await?;
     admin.wait_for_hello(&[1, 2, 3]).await
 }
 
