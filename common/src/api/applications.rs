@@ -393,6 +393,9 @@ pub struct ApplicationView {
     /// True if it, or the original of a preview, is built with the programs of the nodes instead of toolchains.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uses_installed_tools: bool,
+    /// True for the preview of a pull request, whose data the backups of the cluster leave out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_disposable: bool,
     /// Why the newest commit of its branch is not live. Viewers do not get the repository's address or errors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_commit: Option<HeldCommit>,

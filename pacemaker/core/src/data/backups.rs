@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::data::jobs::{DueOrder, begin_data_job};
 use crate::data::lost::{can_replace_lost_data, check_new_node, place_lost_data};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::{copies, data_owners, losses, migrations, service_kinds, takeovers};
+use crate::lookups::{copies, data_owners, losses, migrations, previews, service_kinds, takeovers};
 use crate::records::applications::Application;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, BackupLocation};
@@ -112,6 +112,9 @@ impl LogCommand for OrderBackup {
             copies::check_backed_up(state, owner, service)?;
         }
         data_owners::check_not_moving(state, owner, service)?;
+        if matches!(task, BackupTask::Make | BackupTask::MakeFor(_)) {
+            previews::check_data_may_leave(state, owner)?;
+        }
 
         let order = match *task {
             BackupTask::Make => BackupOrder::backup(0),

@@ -10,6 +10,7 @@ use common::workspace::{PREVIEW_OF, Workspace};
 use crate::records::applications::queries::is_background;
 use crate::records::applications::{Application, Version};
 use crate::records::jobs::JobRecord;
+use crate::records::outcome::Rejection;
 use crate::replay::ReplayRule;
 use crate::state::State;
 
@@ -30,6 +31,14 @@ pub fn is_disposable(state: &State, application: &Application) -> bool {
     state.supports(Feature::PreviewsWithoutBackups)
         && application.protection.is_none()
         && original_of(state, application).is_some()
+}
+
+/// Refuses to copy the data of a preview while it is still the original's.
+pub(crate) fn check_data_may_leave(state: &State, application: &Application) -> Result<(), Rejection> {
+    if !state.supports(Feature::PreviewsWithoutBackups) {
+        return Ok(());
+    }
+    application.check_scrubbed()
 }
 
 /// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.

@@ -13,7 +13,7 @@ use pacemaker_core::data::upgrades::old_data;
 use pacemaker_core::instances::leases;
 use pacemaker_core::lookups::copies::copies_of;
 use pacemaker_core::lookups::jobs::job_of_service;
-use pacemaker_core::lookups::{data_owners, service_kinds};
+use pacemaker_core::lookups::{data_owners, previews, service_kinds};
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::backups::orders::BackupOrder;
 use pacemaker_core::records::instances::Instance;
@@ -101,6 +101,7 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
         is_held_for_restore: application.restore_hold.is_some(),
         has_older_queue: application.has_older_queue,
         uses_installed_tools: toolchains::view::uses_installed_tools(state, application),
+        is_disposable: previews::is_disposable(state, application),
         condition: Some(condition::condition(state, application)),
         keep: current.map_or(&application.keep, |version| &version.spec.keep).clone(),
         warm: background::warm_release(state, application),

@@ -13,7 +13,7 @@ use crate::data::backups::{check_restorable, submit_order};
 use crate::data::jobs::DueOrder;
 use crate::data::lost::place_lost_data;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::{backups, data_owners, losses, migrations};
+use crate::lookups::{backups, data_owners, losses, migrations, previews};
 use crate::records::backups::LastSet;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -48,6 +48,7 @@ impl LogCommand for BackUpSet {
         let state = &*change.state;
         let id = self.application;
         let application = state.find_application(id)?;
+        previews::check_data_may_leave(state, application)?;
 
         let mut services: Vec<_> = application
             .services

@@ -4,6 +4,7 @@ use common::id::{ApplicationId, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::lookups::previews;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -26,8 +27,13 @@ impl LogCommand for RecordTransfer {
         Some(AuditMessage::application(self.application, text))
     }
 
-    /// Only adds an entry to the audit log.
-    fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+    /// Only adds an entry to the audit log, or refuses an export.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if !self.is_import
+            && let Some(application) = change.state.applications.get(&self.application)
+        {
+            previews::check_data_may_leave(change.state, application)?;
+        }
         Ok(Outcome::Done)
     }
 }

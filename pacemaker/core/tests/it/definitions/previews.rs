@@ -5,7 +5,10 @@ use common::job::JobState;
 use common::rights::UserRole;
 use common::time::Span;
 use common::workspace::WorkspaceLimits;
-use pacemaker_core::command::{BackUpSet, ChangeWorkspace, Command, LimitWorkspace, RejectionCode, Restart};
+use pacemaker_core::command::{
+    BackUpSet, ChangeWorkspace, Command, LimitWorkspace, OrderBackup, RecordTransfer, RejectionCode, Restart,
+};
+use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::records::users::{Grant, Scope};
 use pacemaker_core::users::rights::{self, Rights};
 use pacemaker_views::data::backups::cluster::due_before_cluster_backup;
@@ -135,6 +138,27 @@ fn unscrubbed_preview_refuses_one_off_commands_of_users() {
     let refusal = world.apply(&command).unwrap_err();
 
     assert!(refusal.message.contains("until its data is scrubbed"), "{refusal}");
+}
+
+#[test]
+fn unscrubbed_preview_refuses_backups_and_exports() {
+    for (behaviour, is_refused) in [(Behaviour::FailsToBuild, true), (Behaviour::Good, false)] {
+        let (world, _) = scrub(behaviour);
+        let preview = application(&world, PREVIEW);
+        let (application, service) = (preview.id, preview.services[0].name.clone());
+        let commands = [
+            Command::OrderBackup(OrderBackup::new(application, service.clone(), BackupTask::Make)),
+            Command::BackUpSet(BackUpSet { application, is_for_cluster: false }),
+            Command::RecordTransfer(RecordTransfer { application, service, is_import: false }),
+        ];
+
+        for command in commands {
+            let refusal = scrub(behaviour).0.apply(&command).err().map(|refusal| refusal.message);
+
+            let expected = is_refused.then_some("the data of this preview has not been scrubbed");
+            assert_eq!(refusal.as_deref(), expected, "{command:?}");
+        }
+    }
 }
 
 #[test]

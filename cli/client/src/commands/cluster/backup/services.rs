@@ -82,7 +82,7 @@ fn describe_omission(name: &str, service: &ServiceView, before: Option<&ServiceV
     }
 }
 
-/// All applications, without the managed servers.
+/// All applications, without the managed servers and the previews.
 async fn list_applications(connection: &Connection) -> CommandResult<Vec<ApplicationView>> {
     let mut applications = connection.client.applications(None, None).await.map_err(connection.failed(ACTION))?;
     let servers: BTreeSet<_> = applications
@@ -94,5 +94,6 @@ async fn list_applications(connection: &Connection) -> CommandResult<Vec<Applica
         .collect();
 
     applications.retain(|application| !servers.contains(&(application.workspace.clone(), application.name.clone())));
+    applications.retain(|application| !application.is_disposable);
     Ok(applications)
 }
