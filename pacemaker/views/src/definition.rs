@@ -26,8 +26,11 @@ use pacemaker_core::definition::variable_name;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::definitions::Definition;
-use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::releases::change::settings_of_application;
+
+/// Decrypts a sealed value, given its variable's name.
+pub type OpenSecret<'a> = &'a dyn Fn(&str, &Sealed) -> Option<String>;
 
 /// The definition of an application; blank if it does not exist.
 pub fn definition(state: &State, workspace: &WorkspaceStub, name: &ApplicationName) -> Definition {

@@ -33,6 +33,7 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::rehearsals::RehearsalOrder;
 use pacemaker_core::records::settings::Sealed;
 
+use crate::definition::OpenSecret;
 use crate::definition::previews::addresses::{NextRelease, check_addresses};
 use crate::deployment::draft::Draft;
 use crate::deployment::images::{ImageLookup, ResolvedImages, VolumesError};
@@ -117,9 +118,6 @@ impl CodeSource {
         matches!(self, Self::Upload | Self::ChangedUpload)
     }
 }
-
-/// Decrypts a sealed value, given its variable's name.
-pub type OpenSecret<'a> = &'a dyn Fn(&str, &Sealed) -> Option<String>;
 
 /// The facts that a deployment needs, but that are not in the state.
 #[derive(Clone, Copy)]

@@ -17,9 +17,9 @@ use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::{State, managed_servers};
 
 use self::addresses::Production;
+use crate::definition::OpenSecret;
 use crate::definition::compile;
 use crate::definition::operations::following;
-use crate::deployment::OpenSecret;
 use crate::releases::overrides;
 
 /// The idle previews whose originals have changed, each with its workspace.

@@ -18,9 +18,9 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::definitions::Variables;
 use pacemaker_core::records::settings::Value;
 
-use crate::definition::compile;
+use crate::definition::{OpenSecret, compile};
 use crate::deployment::draft::Draft;
-use crate::deployment::{CodeSource, DeploymentError, OpenSecret};
+use crate::deployment::{CodeSource, DeploymentError};
 
 /// An image to look up in its registry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,7 @@
 //! Previews that would get production's address of an outside database or queue.
 
 use common::api::workspaces::WorkspaceChange;
+use common::manifest::service::PARAMETERS;
 use pacemaker_core::command::{ChangeWorkspace, Command, Rejection, RejectionCode};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_views::definition::previews::has_own_addresses;
@@ -82,6 +83,17 @@ fn preview_is_held_for_an_address_in_the_manifest() {
     let mut world = world_with(&text);
 
     assert_held_until_it_has_its_own(&mut world, &text);
+}
+
+#[test]
+fn preview_is_held_for_a_reference_to_an_outside_service() {
+    let service = format!("services: [{{name: db, plugin: {PARAMETERS}, parameters: {{url: '{LIVE_URL}'}}}}]\n");
+    let text = manifest("", "env: {STORE: '${{services.db.url}}'}", "") + &service;
+    let mut world = world_with(&text);
+
+    assert_eq!(refusal_of_commit(&mut world, &text).unwrap().code, RejectionCode::PreviewHeld);
+    set_for_previews(&mut world, "STORE", TEST_URL);
+    assert_eq!(refusal_of_commit(&mut world, &text), None);
 }
 
 #[test]

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::application::VersionSpec;
-use common::assignment::service_credentials;
+use common::application::{ServiceSpec, VersionSpec};
+use common::assignment::{ServiceCredentials, service_credentials};
 use common::credentials::addresses::database_host;
+use common::credentials::references::resolve_services;
 use common::credentials::{add_variables, fill};
 use common::manifest::service::PARAMETERS;
 use pacemaker_core::State;
@@ -18,7 +19,7 @@ use pacemaker_core::records::definitions::{Definition, Variables};
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::workspaces::policy;
 
-use crate::deployment::OpenSecret;
+use crate::definition::OpenSecret;
 
 /// Variables as pairs of a name and a decrypted value. A name can have another value for each type.
 type OpenVariables = BTreeSet<(String, String)>;
@@ -56,16 +57,18 @@ impl<'a> Production<'a> {
         let inherited = followed.map(|followed| self.decrypt(&followed.variables)).unwrap_or_default();
         let for_previews = self.decrypt(&self.definition.previews.variables);
 
+        let credentials = service_credentials(&spec.map(outside_services).unwrap_or_default());
         let is_from_production = |variable: &(String, String)| {
             if for_previews.contains(variable) {
                 // A user may name the same host, because a server can have several databases.
                 let (_, value) = variable;
-                return live.contains(variable) && value.contains("://");
+                return live.contains(variable) && resolved(value, &credentials).contains("://");
             }
             live.contains(variable) || inherited.contains(variable)
         };
         let is_outside = |(name, value): &(String, String)| {
-            database_host(name, value).is_some_and(|host| !spec.is_some_and(|spec| is_own_host(spec, host)))
+            database_host(name, &resolved(value, &credentials))
+                .is_some_and(|host| !spec.is_some_and(|spec| is_own_host(spec, host)))
         };
 
         spec.iter()
@@ -80,8 +83,7 @@ impl<'a> Production<'a> {
     /// The variables that a release gets apart from its settings: from its manifest, its outside services and the
     /// workspace.
     fn variables_of_code(&self, spec: &VersionSpec) -> OpenVariables {
-        let outside_services =
-            Vec::from_iter(spec.services.iter().filter(|service| service.plugin.as_str() == PARAMETERS).cloned());
+        let outside_services = outside_services(spec);
         let credentials = service_credentials(&outside_services);
         let mut templates = BTreeMap::new();
         add_variables(&mut templates, &outside_services, &credentials);
@@ -123,6 +125,18 @@ impl<'a> Production<'a> {
             })
             .collect()
     }
+}
+
+/// The services that only have parameters.
+fn outside_services(spec: &VersionSpec) -> Vec<ServiceSpec> {
+    spec.services.iter().filter(|service| service.plugin.as_str() == PARAMETERS).cloned().collect()
+}
+
+/// A value in which the references to these services are resolved.
+fn resolved(value: &str, credentials: &ServiceCredentials) -> String {
+    let mut variables = BTreeMap::from([(String::new(), value.to_owned())]);
+    resolve_services(&mut variables, &mut BTreeSet::new(), credentials, &[]);
+    variables.into_values().collect()
 }
 
 fn variables_of_manifest(spec: &VersionSpec) -> OpenVariables {
