@@ -100,7 +100,9 @@ impl LogCommand for Define {
                 observe_deployment(change, &outcome, self.observation.as_ref());
                 outcome
             }
-            Some(_) => Scale { application: id, quantities: self.wanted.quantities.clone() }.apply(change)?,
+            Some(_) => {
+                Scale { application: id, quantities: self.wanted.quantities.clone() }.apply_definition(change)?
+            }
             None if defined.versions.is_empty() && *self.wanted == Definition::default() => {
                 delete::remove_application(change, id);
                 return Ok(Outcome::Done);

@@ -9,7 +9,6 @@ use common::job::{JobKind, StepName};
 use crate::definition::write::{settings_of, with_definition, write_definition};
 use crate::jobs::lifecycle::end_canary;
 use crate::jobs::sequences::switching_steps;
-use crate::log_command::LogCommand as _;
 use crate::lookups::definitions::{self, definition_of};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::definitions::{Code, Definition};
@@ -110,7 +109,7 @@ pub(crate) fn reinstate(
         check_quota(change.state, application, &version, VersionPlacement::Current)?;
         begin_release(change, id, Version { change: Some(summary), ..version })?;
     } else {
-        Scale { application: id, quantities: wanted.quantities.clone() }.apply(change)?;
+        Scale { application: id, quantities: wanted.quantities.clone() }.apply_definition(change)?;
     }
 
     write_definition(change, defined, &before, wanted);

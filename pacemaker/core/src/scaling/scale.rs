@@ -47,6 +47,20 @@ impl LogCommand for Scale {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        self.scale(change, self)
+    }
+}
+
+impl Scale {
+    /// Applies all quantities of a definition. Those that it has not changed do not override a pending version's.
+    pub(crate) fn apply_definition(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let current = change.state.current_version_of(self.application);
+        let mut changed = self.clone();
+        changed.quantities.retain(|name, quantity| current.is_none_or(|version| version.quantity(name) != *quantity));
+        self.scale(change, &changed)
+    }
+
+    fn scale(&self, change: &mut Transition<'_>, for_pending: &Self) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
         let Some(version) = application.current_version() else {
@@ -77,7 +91,7 @@ impl LogCommand for Scale {
         let mut scaled = version.clone();
         scaled.quantities.extend(self.quantities.clone());
         check_quota(change.state, application, &scaled, VersionPlacement::Current)?;
-        let pending = self.scaled_pending_versions(change.state, application, added)?;
+        let pending = for_pending.scaled_pending_versions(change.state, application, added)?;
 
         self.record_for_rollbacks(change);
         if let Some(version) = change.version(self.application, number) {
@@ -91,31 +105,7 @@ impl LogCommand for Scale {
         weights::scale_canary(change, self.application, &self.quantities);
         Ok(Outcome::Done)
     }
-}
 
-/// The versions that are being deployed or rehearsed, each with the place in which it will run.
-fn pending_versions<'a>(state: &State, application: &'a Application) -> Vec<(&'a Version, VersionPlacement)> {
-    let mut pending = BTreeMap::new();
-
-    if let Some(number) = running_rehearsal(state, application.id).and_then(|rehearsal| rehearsal.report.release) {
-        pending.insert(number, VersionPlacement::Current);
-    }
-    if let Some(job) = state.running_job(application).map(|record| &record.job) {
-        if job.steps.iter().any(|step| step.name == StepName::Promote) {
-            pending.insert(job.version_number, VersionPlacement::Current);
-        } else if job.kind == JobKind::Deploy {
-            pending.entry(job.version_number).or_insert(VersionPlacement::Beside);
-        }
-    }
-
-    pending
-        .into_iter()
-        .filter(|(number, _)| application.current != Some(*number))
-        .filter_map(|(number, placement)| Some((application.versions.get(&number)?, placement)))
-        .collect()
-}
-
-impl Scale {
     /// The pending versions with the new quantities. `added` counts the instances that the current version gains.
     fn scaled_pending_versions(
         &self,
@@ -161,4 +151,26 @@ impl Scale {
             }
         }
     }
+}
+
+/// The versions that are being deployed or rehearsed, each with the place in which it will run.
+fn pending_versions<'a>(state: &State, application: &'a Application) -> Vec<(&'a Version, VersionPlacement)> {
+    let mut pending = BTreeMap::new();
+
+    if let Some(number) = running_rehearsal(state, application.id).and_then(|rehearsal| rehearsal.report.release) {
+        pending.insert(number, VersionPlacement::Current);
+    }
+    if let Some(job) = state.running_job(application).map(|record| &record.job) {
+        if job.steps.iter().any(|step| step.name == StepName::Promote) {
+            pending.insert(job.version_number, VersionPlacement::Current);
+        } else if job.kind == JobKind::Deploy {
+            pending.entry(job.version_number).or_insert(VersionPlacement::Beside);
+        }
+    }
+
+    pending
+        .into_iter()
+        .filter(|(number, _)| application.current != Some(*number))
+        .filter_map(|(number, placement)| Some((application.versions.get(&number)?, placement)))
+        .collect()
 }

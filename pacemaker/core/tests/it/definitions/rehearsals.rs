@@ -334,6 +334,20 @@ fn release_is_not_blamed_for_a_failure_on_a_node_that_has_restarted() {
 }
 
 #[test]
+fn edit_during_a_rehearsal_leaves_the_quantities_of_its_release() {
+    let mut world = production();
+    let larger = shop().replace("- name: web\n", "- name: web\n    quantity: 4\n");
+    let job = rehearse_manifest(&mut world, &larger, RehearsalOrder::default());
+    reach(&mut world, job, RehearsalStage::VisitingBefore);
+
+    let edit = requests::edit(&world, DEFAULT, |wanted| wanted.previews.scrub = Some("scrub".to_owned())).unwrap();
+    world.apply(&edit).unwrap();
+    let release = finish(&mut world, job).release.unwrap();
+
+    assert_eq!(application(&world, DEFAULT).versions[&release].quantity(&super::type_name("web")), 4);
+}
+
+#[test]
 fn scaling_during_a_rehearsal_applies_to_its_release() {
     let mut world = production();
     let job = deploy_for_rehearsal(&mut world, RehearsalOrder::default());
