@@ -43,5 +43,6 @@ features! {
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
+        RestartsWithoutBuilder: "restarting a release that no node could build again",
     ],
 }

@@ -284,11 +284,6 @@ impl State {
         Some(&self.nodes.get(&node)?.node)
     }
 
-    /// The name of a node; empty if it does not exist.
-    pub(crate) fn node_name(&self, node: NodeId) -> String {
-        self.node(node).map_or_else(String::new, |node| node.description.name.clone())
-    }
-
     /// True for a node that has joined and was not removed, so its certificate is valid.
     pub fn is_node(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)

@@ -94,7 +94,9 @@ async fn dev_data_from_the_sixth_pm_version_loads_and_keeps_working() -> Result<
 #[tokio::test]
 async fn dev_data_from_the_seventh_pm_version_loads_and_keeps_working() -> Result<()> {
     let dev = start_before(DAY_AFTER_SEVENTH_RELEASE, Released::SEVENTH).await?;
-    let others = [&APPLICATIONS_OF_FIFTH[..], &[("broken", 0), ("atlas", 2)]].concat();
+    // The setting of its database has given `notes` a second release.
+    let others =
+        [("notes", 2), ("db.notes", 1), ("wiki", 3), ("paused", 1), ("ledger", 3), ("broken", 0), ("atlas", 2)];
     has_applications(&dev, 5, &others).await?;
     has_server_settings_reader_and_parts(&dev).await?;
     has_data_of_the_sixth_release(&dev).await?;
@@ -108,6 +110,7 @@ async fn dev_data_that_went_through_all_upgrades_has_what_each_version_wrote() -
     let dev = DevProcess::start_with_archive(Released::SEVENTH, "upgraded", DevOptions::default()).await?;
     has_applications(&dev, 2, &[("diary", 13), ("db.diary", 1), ("image", 1)]).await?;
     wait_for_page_text(&dev, "diary", "page-7").await?;
+    // It was built with buildah, and this node has no builder.
     assert_prints(&dev, "restart image", &[]).await?;
     wait_for_page_text(&dev, "image", "built-5").await?;
     run_steps(&Site::Dev(&dev), "diary_has_all_entries").await?;

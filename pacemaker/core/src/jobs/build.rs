@@ -6,7 +6,7 @@ use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobState, StepName};
 
-use crate::jobs::failure::job_failure;
+use crate::jobs::failure::{job_failure, node_name};
 use crate::jobs::lifecycle::{end_and_undo, step_of, target_of, touch_job, unassign_builder};
 use crate::jobs::run::{end_single_step_job, lost_failure};
 use crate::records::jobs::JobRecord;
@@ -102,7 +102,7 @@ pub(crate) fn fail_build(
     failure: &Failure,
 ) -> Result<(), Rejection> {
     check_building(change, id, Some(node))?;
-    let name = change.state.node_name(node);
+    let name = node_name(change.state, node);
     let (step, subject) = match step_of(change, id) {
         Some(StepName::Release) => (StepName::Release, "the release commands"),
         Some(StepName::Run) => (StepName::Run, "the command"),

@@ -1,11 +1,12 @@
 //! Derives the failure of a job from a heart's report.
 
-use common::id::JobId;
+use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode, OUTPUT_TAIL_MAX_BYTES};
 use common::job::{JobFailure, StepName};
 
 use crate::jobs::lifecycle::{end_and_undo, is_abortable_when_current, pass_steps_before, step_of};
 use crate::records::instances::Instance;
+use crate::state::State;
 use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
 
@@ -40,7 +41,7 @@ pub(crate) fn fail_job_of(change: &mut Transition<'_>, instance: &Instance, fail
 
     let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
     let failure = failure.unwrap_or(&unknown);
-    let node = change.state.node_name(instance.node);
+    let node = node_name(change.state, instance.node);
     let message = format!(
         "instance {} of type `{}` on node {} ({node}) failed: {}",
         instance.id, instance.instance_type, instance.node, failure.message
@@ -80,4 +81,9 @@ fn failed_step(code: FailureCode, step: StepName) -> StepName {
         }
     };
     reached.max(step)
+}
+
+/// The name of a node; empty if it does not exist.
+pub(super) fn node_name(state: &State, node: NodeId) -> String {
+    state.node(node).map_or_else(String::new, |node| node.description.name.clone())
 }

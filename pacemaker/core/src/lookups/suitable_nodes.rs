@@ -118,14 +118,15 @@ pub fn capability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
     (!spec.sandbox.is_usual() || spec.runtime.image().is_some()).then_some(capability)
 }
 
-/// Refuses a version that needs a capability which no node has.
-fn check_capabilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
+/// Refuses a version if no node has a capability that its instances or its build need.
+fn check_capabilities(state: &State, spec: &VersionSpec, for_build: &[Capability]) -> Result<(), Rejection> {
     if instance_nodes(state, None).next().is_none() {
         return Ok(());
     }
 
-    let missing = spec
-        .build_capabilities()
+    let missing = for_build
+        .iter()
+        .copied()
         .chain(spec.instance_types.iter().filter_map(capability_for))
         .find(|capability| !has_capability(state, *capability));
     let Some(capability) = missing else {
@@ -189,7 +190,18 @@ pub(crate) fn has_tags_and_zone(description: &NodeDescription, placement: &Place
 
 /// Refuses a version that no node could run or build, and lists the alternatives.
 pub fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
-    check_capabilities(state, spec)?;
+    check_capabilities(state, spec, &Vec::from_iter(spec.build_capabilities()))?;
+    check_types(state, spec)?;
+    check_builder(state, spec)
+}
+
+/// Refuses a version that is already built, if no node could run it.
+pub(crate) fn check_runnable(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
+    check_capabilities(state, spec, &[])?;
+    check_types(state, spec)
+}
+
+fn check_types(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     for instance_type in &spec.instance_types {
         if has_feasible_node(state, instance_type, &[]) {
             continue;
@@ -221,7 +233,10 @@ pub fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rejection>
             describe_placement(&instance_type.placement)
         )));
     }
+    Ok(())
+}
 
+fn check_builder(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     let Some(prepare) = &spec.prepare else {
         return Ok(());
     };

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionId, VersionNumber};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use common::version_checks::crons_of;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ use crate::jobs::sequences::switching_steps;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::managed_servers::restart_command;
 use crate::lookups::releases;
-use crate::lookups::suitable_nodes::check_offered;
+use crate::lookups::suitable_nodes::{check_offered, check_runnable};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::releases::add::add_version;
@@ -75,7 +76,13 @@ pub(crate) fn redeploy(
     check_idle(application)?;
     application.check_scrubbed()?;
     check_version_limit(application)?;
-    check_offered(change.state, &policy::with_workspace(change.state, application, &version.spec))?;
+    let spec = policy::with_workspace(change.state, application, &version.spec);
+    let needs_builder = steps.iter().any(|step| matches!(step, StepName::Prepare | StepName::Release));
+    if needs_builder || !change.state.supports(Feature::RestartsWithoutBuilder) {
+        check_offered(change.state, &spec)?;
+    } else {
+        check_runnable(change.state, &spec)?;
+    }
     check_instances(change.state, wanted_instances(version))?;
     releases::check_crons(change.state, Some(application), crons_of(&version.spec))?;
 
