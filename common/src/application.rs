@@ -447,8 +447,7 @@ pub enum StopSignal {
     Usr1,
     /// SIGUSR2.
     Usr2,
-    /// SIGWINCH, the stop signal of Apache images. Manifests cannot specify it, because older programs do not support
-    /// it.
+    /// SIGWINCH, the stop signal of Apache images. Manifests cannot specify it.
     Winch,
     /// SIGKILL: ends the process immediately.
     Kill,

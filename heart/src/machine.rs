@@ -16,3 +16,5 @@ pub(crate) mod removal;
 pub mod software;
 pub(crate) mod tools;
 pub(crate) mod updates;
+
+pub use directories::has_builder;

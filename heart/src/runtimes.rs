@@ -35,7 +35,6 @@ use common::toolchain::tools::NODE_HEADERS;
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::directories::WorkDirectory;
-use crate::machine::directories::{BUILDER_VERSION_FILE, Directories};
 use crate::sandbox::COMMANDS;
 
 pub use installed::search_again;
@@ -333,11 +332,6 @@ pub fn offered(settings: &SandboxSettings, heart_directory: &Path) -> BTreeMap<P
     offered.filter(|(_, versions)| !versions.is_empty()).collect()
 }
 
-/// True if the heart with this data directory has a copy of BuildKit, which may come from another node.
-pub fn has_builder(heart_directory: &Path) -> bool {
-    Directories::new(heart_directory.to_owned()).builder().join(BUILDER_VERSION_FILE).exists()
-}
-
 /// The architecture of the toolchains that this node can mount, and whether it fetches them.
 fn toolchain_capabilities(settings: &SandboxSettings) -> impl Iterator<Item = &'static str> {
     let can_mount = settings.isolation != Isolation::None && installed::has_sandboxes();
@@ -397,7 +391,7 @@ mod tests {
             language: Some((language, installed)),
             fetched: None,
         };
-        let directory = Directories::new(prefix.path().to_owned()).sandbox_probe();
+        let directory = crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
         let mut environment = BTreeMap::new();
 
         runtime.add_to(&mut environment, &directory, true).unwrap();

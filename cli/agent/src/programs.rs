@@ -24,7 +24,7 @@ pub(crate) async fn next_change(
         ticker.tick().await;
         // A search that has failed counts as having found nothing.
         let may_have_changed = host::spawn_blocking(heart::runtimes::search_again).await.unwrap_or_default();
-        let has_builder = heart::runtimes::has_builder(heart_directory);
+        let has_builder = heart::machine::has_builder(heart_directory);
         let has_builder_changed = had_builder.replace(has_builder) != Some(has_builder);
         if !may_have_changed && !has_builder_changed {
             continue;

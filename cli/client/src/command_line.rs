@@ -217,7 +217,7 @@ pub(crate) enum Verb {
     ///
     /// Requests in progress are answered first.
     Delete(delete::DeleteArguments),
-    /// Change the number of instances of the current release.
+    /// Change the number of an application's instances.
     Scale(scale::ScaleArguments),
     /// Show an application's logs.
     Logs(logs::LogsArguments),
@@ -316,6 +316,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => verb.run(ServerVerb::Client, global),
         Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => verb.run(ServerVerb::ForcePrimary, global),
+        Verb::Service(service::ServiceVerb::Store(verb)) => with_connection(global, &verb, cluster::bucket::run),
         Verb::Service(verb) => with_connection(global, &verb, service::run),
         Verb::Offer(verb) => with_connection(global, &verb, offer::run),
         Verb::Domain(verb) => with_connection(global, &verb, domain::run),

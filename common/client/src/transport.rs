@@ -264,7 +264,7 @@ impl Transport {
         let endpoint = &candidate.endpoint;
         let request = build(self.begin_request(http, method.clone(), format!("{endpoint}{path}")));
         match &self.protocol_check {
-            Some(check) => check.send(action, endpoint, request).await,
+            Some(check) => Box::pin(check.send(action, endpoint, request)).await,
             None => request.send().await.map_err(unreachable(action, endpoint)),
         }
     }

@@ -11,8 +11,8 @@ use crate::digest::Digest;
 use crate::id::{ApplicationName, WorkspaceStub};
 use crate::plan::PlanItem;
 
-/// The path of the dry run of a change. It is a separate path because an older pacemaker would ignore a header or a
-/// query, and make the change.
+/// The path of the dry run of a change. It is a separate path, so that a header or a query that gets lost cannot
+/// make the change.
 pub fn dry_run_path(path: &str) -> String {
     path.replacen("/v1/", "/v1-dry-run/", 1)
 }

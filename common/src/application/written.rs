@@ -17,7 +17,7 @@ pub const KEEP: &str = "keep";
 pub const WARN: &str = "warn";
 
 /// The variable with the paths that a user has decided to drop, separated by commas. The decision is a variable so that
-/// it also holds for pushes, connected repositories and older clients, which cannot be asked.
+/// it also holds for pushes and connected repositories, which cannot be asked.
 pub const DISPOSABLE_PATHS: &str = "PAASMAKER_DISPOSABLE_PATHS";
 
 /// The code of a refusal to drop files, and the name of the warning that asks about them.

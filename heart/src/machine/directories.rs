@@ -28,6 +28,11 @@ use crate::output::retained_logs::KeptLogs;
 /// The file in [`Directories::builder`] with the version of the copy in use. It has the time of the download.
 pub(crate) const BUILDER_VERSION_FILE: &str = "current/version";
 
+/// True if the heart with this data directory has a copy of BuildKit, which may come from another node.
+pub fn has_builder(heart_directory: &Path) -> bool {
+    Directories::new(heart_directory.to_owned()).builder().join(BUILDER_VERSION_FILE).exists()
+}
+
 /// The heart's data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Directories {

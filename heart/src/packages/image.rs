@@ -32,11 +32,10 @@ use serde::Deserialize;
 use self::accounts::Account;
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::failure;
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{WorkDirectory, has_builder};
 use crate::machine::kernel;
 use crate::machine::tools::find_tool;
 use crate::records;
-use crate::runtimes::has_builder;
 use crate::sandbox::{descriptor_path, open_below};
 
 pub(crate) use package::IMAGES_DIRECTORY;

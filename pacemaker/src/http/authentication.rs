@@ -124,7 +124,7 @@ impl Gate {
         if self.access == Access::Peer {
             return Ok(());
         }
-        protocol::check_caller(request, caller, self.route)
+        protocol::check_caller(request, caller.node(), self.route)
     }
 
     fn leader(&self) -> Leader {

@@ -86,7 +86,6 @@ async fn request_backup(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequ
         publish_key(&api, &bucket, &saved_key).await?;
     }
 
-    // The command only names a change, so that older pacemakers understand all other orders.
     let encrypt = (wants_encryption != is_encrypted).then_some(wants_encryption);
     // The idempotency key is left out, because a repeated request may lock the key with another salt.
     let command = Command::OrderClusterBackup(OrderClusterBackup { key, every, with_services, encrypt });

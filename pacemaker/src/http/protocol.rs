@@ -8,7 +8,6 @@ use http::HeaderMap;
 use pacemaker_core::node_reports::NodeReports;
 
 use crate::http::Api;
-use crate::http::authentication::Caller;
 use crate::http::error::{ApiResult, Failure};
 
 /// The endpoints through which a node takes part in the cluster.
@@ -30,15 +29,15 @@ pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
 ///
 /// A request that names no version is from a script, and is accepted. The first release names none either. Its agents
 /// are recognized by their certificates, because they would ignore the access rules and sandboxes that they are sent.
-pub(super) fn check_caller(request: &HeaderMap, caller: &Caller, route: &str) -> ApiResult<()> {
-    let is_agent = caller.node().is_some() && ROUTES_OF_AGENTS.contains(&route);
-    let protocol = named_protocol(request).or(is_agent.then_some(ProtocolVersion::FIRST));
+pub(super) fn check_caller(request: &HeaderMap, node: Option<NodeId>, route: &str) -> ApiResult<()> {
+    let is_agent = node.is_some() && ROUTES_OF_AGENTS.contains(&route);
+    let protocol = named_protocol(request).or_else(|| is_agent.then_some(ProtocolVersion::FIRST));
     let Some(protocol) = protocol.filter(|protocol| protocol.is_too_old()) else {
         return Ok(());
     };
 
     let needed = ProtocolVersion::PREVIOUS;
-    Err(match caller.node() {
+    Err(match node {
         Some(node) => node_too_old(&format!("node {node}"), protocol, needed),
         None => too_old(format!(
             "This pm has protocol version {protocol}, but the cluster needs version {needed} or later: \

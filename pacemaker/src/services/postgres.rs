@@ -77,7 +77,7 @@ impl Provider for Postgres {
         Ok(match revision {
             None if assigned.values.is_empty() => SettingsProgress::Applied,
             None => SettingsProgress::Refused(
-                "an earlier version of `pm` started it, so upgrade its node, and reboot that machine once".to_owned(),
+                "an earlier version of `pm` started it, so run `pm service restart` for it once".to_owned(),
             ),
             Some(revision) if revision != assigned.revision.to_string() => SettingsProgress::Pending,
             Some(_) if failure.is_empty() => SettingsProgress::Applied,

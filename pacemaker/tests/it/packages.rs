@@ -215,7 +215,7 @@ async fn user_cannot_name_the_part_of_another_user_without_uploading_it() {
     assert_eq!(client.stored_package(&digest).await.unwrap(), Stored::Whole);
 
     let refusal = pacemaker.node().download_package(&digest, 0).await.map(drop).unwrap_err();
-    assert!(refusal.to_string().contains("pm cluster upgrade"), "{refusal}");
+    assert!(refusal.to_string().contains("consists of parts"), "{refusal}");
 }
 
 #[tokio::test]

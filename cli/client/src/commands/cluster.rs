@@ -70,7 +70,7 @@ pub(crate) enum ClusterVerb {
     ///
     /// The bucket's secret key is asked for. With a passphrase, everything is backed up into it now and every day, and
     /// the lines for `pm up --restore` are printed.
-    Bucket(bucket::BucketArguments),
+    Bucket(super::service::store::StoreArguments),
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
     Recover(ServerArguments),
     /// Undo `pm up` on servers, over SSH. Their data stays, unless you name the cluster.

@@ -40,7 +40,6 @@ use common::id::{ApplicationName, ServiceName};
 use common::manifest::service::PARAMETERS;
 
 use self::orders::ApplicationService;
-use super::cluster::bucket;
 use super::run::{run_attached, terminal};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -134,7 +133,7 @@ pub(crate) enum ServiceVerb {
     ///
     /// The bucket's secret key is asked for.
     #[command(hide = true)]
-    Store(bucket::BucketArguments),
+    Store(store::StoreArguments),
     /// Connect standard input and output to a database; started for a port that SSH forwards.
     #[command(hide = true)]
     Connect(read_only::AccessArguments),
@@ -210,7 +209,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Move(arguments) => moving::run(connection, arguments).await,
         ServiceVerb::Restart(target) => restart::run(connection, target).await,
         ServiceVerb::Upgrade(arguments) => upgrade::run(connection, arguments).await,
-        ServiceVerb::Store(arguments) => bucket::run(connection, arguments).await,
+        ServiceVerb::Store(_) => unreachable!("it runs as `pm cluster bucket`"),
         ServiceVerb::Rotate(target) => change::rotate(connection, target).await,
         ServiceVerb::Set(arguments) => set::run(connection, arguments).await,
         ServiceVerb::Revoke(target) => read_only::revoke(connection, target).await,

@@ -34,7 +34,7 @@ const SAMPLES: [&str; 11] = [
 ];
 
 /// The beginnings of texts after `pm` that are not commands for users.
-const NOT_ADVICE: [&str; 7] = [
+const NOT_ADVICE: [&str; 8] = [
     // Programs that hearts start.
     "kept-paths",
     "server",
@@ -44,6 +44,8 @@ const NOT_ADVICE: [&str; 7] = [
     "has no",
     "= ondemand",
     "COMMAND --help",
+    // A sentence that only the replay of an old log stores.
+    "runtime add buildah",
 ];
 
 /// The beginnings of commands, to which the program appends the rest.

@@ -25,8 +25,6 @@ use crate::page::{EMPTY, FormResponse, Page, Section, field_error, form, page, r
 const KEY_BYTES: usize = 20;
 /// The number of recovery codes.
 const RECOVERY_CODES: usize = 10;
-/// The code of the problem for a request that not all pacemakers support yet.
-const UPGRADE_NEEDED: &str = "release_not_in_force";
 /// The white border that scanners need around a QR code, in modules.
 const QR_BORDER: usize = 4;
 
@@ -144,11 +142,7 @@ fn recovery_code() -> PageResult<Secret> {
     Ok(Secret::new(groups.join("-")))
 }
 
-fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
-    if codes.is_empty() {
-        return redirect("/account");
-    }
-
+fn show_codes(codes: &[Secret]) -> FormResponse {
     let page = Page::new(Section::Outside, "Recovery codes").with_manual(ACCOUNT_MANUAL).fixed(html! {
         h1 { "Your recovery codes" }
         p { "Two-factor authentication is on. Each of these codes replaces the app once. Keep them in a safe place: \
@@ -156,31 +150,22 @@ fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
         pre .codes data-copy { @for code in codes { (code.reveal()) "\n" } }
         a .button .main href="/account" { "Done" }
     });
-    Ok(FormResponse::Show(Box::new(page)))
+    FormResponse::Show(Box::new(page))
 }
 
 async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
-    let mut codes = (0..RECOVERY_CODES).map(|_| recovery_code()).collect::<PageResult<Vec<Secret>>>()?;
-    let turn_on = async |codes: &[Secret]| {
-        let request = SecondFactorRequest {
-            password: form.password.clone(),
-            authenticator: Some(Authenticator {
-                key: Secret::new(form.key.clone()),
-                code: form.code.clone(),
-                recovery_codes: codes.to_vec(),
-            }),
-        };
-        visitor.change(&SET_SECOND_FACTOR, (), &request).await
+    let codes = (0..RECOVERY_CODES).map(|_| recovery_code()).collect::<PageResult<Vec<Secret>>>()?;
+    let request = SecondFactorRequest {
+        password: form.password.clone(),
+        authenticator: Some(Authenticator {
+            key: Secret::new(form.key.clone()),
+            code: form.code.clone(),
+            recovery_codes: codes.clone(),
+        }),
     };
 
-    let mut outcome = turn_on(&codes).await;
-    if outcome.as_ref().is_err_and(|refusal| refusal.0.code == UPGRADE_NEEDED) {
-        // Not all pacemakers support this request yet, so try again without recovery codes.
-        codes.clear();
-        outcome = turn_on(&codes).await;
-    }
-    let Err(refusal) = outcome else {
-        return show_codes(&codes);
+    let Err(refusal) = visitor.change(&SET_SECOND_FACTOR, (), &request).await else {
+        return Ok(show_codes(&codes));
     };
 
     let field = match refusal.0.code.as_str() {

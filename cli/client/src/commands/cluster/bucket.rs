@@ -2,7 +2,6 @@
 
 use std::io::{self, IsTerminal as _};
 
-use clap::Args;
 use common::api::buckets::{Bucket, BucketRequest};
 use common::api::cluster_backups::{CREATE, ClusterBackupRequest};
 use common::secret::Secret;
@@ -19,19 +18,6 @@ const ACTION: &str = "back up the cluster into its bucket";
 /// The schedule of a cluster that has none yet.
 const DEFAULT_BACKUP_INTERVAL: Span = Span::seconds(24 * 3_600);
 
-/// Arguments of `pm cluster bucket`.
-#[derive(Debug, Args)]
-pub(crate) struct BucketArguments {
-    #[command(flatten)]
-    store: StoreArguments,
-    /// Fail unless standard input has a passphrase on the line after the secret key.
-    #[arg(long, requires = "bucket")]
-    passphrase_stdin: bool,
-    /// Do not encrypt the backups with the passphrase, so that anyone with access to the bucket can read them.
-    #[arg(long, requires = "bucket")]
-    no_encrypt: bool,
-}
-
 /// The result, as JSON for programs.
 #[derive(Serialize)]
 struct BucketOutput {
@@ -41,11 +27,11 @@ struct BucketOutput {
     restore_lines: Option<String>,
 }
 
-pub(crate) async fn run(connection: &Connection, arguments: &BucketArguments) -> CommandResult {
-    let lines = match store::ask_bucket(&arguments.store)? {
+pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> CommandResult {
+    let lines = match store::ask_bucket(arguments)? {
         Some(bucket) => use_bucket(connection, arguments, bucket).await?,
         None => {
-            store::choose(connection, &arguments.store, &BucketRequest::default()).await?;
+            store::choose(connection, arguments, &BucketRequest::default()).await?;
             None
         }
     };
@@ -73,21 +59,21 @@ pub(crate) async fn run(connection: &Connection, arguments: &BucketArguments) ->
 /// Chooses the bucket. If the user gives a passphrase, also schedules the backups of the cluster.
 async fn use_bucket(
     connection: &Connection,
-    arguments: &BucketArguments,
+    arguments: &StoreArguments,
     bucket: Bucket,
 ) -> CommandResult<Option<RestoreLines>> {
     let view = backup::view(connection).await?;
     // `pm dev` cannot be restored, so it has no copies of its state.
     if view.copies.is_empty() {
         refuse_passphrase(arguments)?;
-        store::choose(connection, &arguments.store, &BucketRequest { bucket: Some(bucket), passphrase: None }).await?;
+        store::choose(connection, arguments, &BucketRequest { bucket: Some(bucket), passphrase: None }).await?;
         return Ok(None);
     }
 
     let passphrase = ask_passphrase(connection, arguments)?;
     let bucket_passphrase = if arguments.no_encrypt { None } else { passphrase.clone() };
     let choice = BucketRequest { bucket: Some(bucket.clone()), passphrase: bucket_passphrase };
-    store::choose(connection, &arguments.store, &choice).await?;
+    store::choose(connection, arguments, &choice).await?;
 
     let Some(passphrase) = passphrase else {
         if arguments.no_encrypt && view.has_passphrase {
@@ -125,7 +111,7 @@ async fn use_bucket(
     Ok(Some(RestoreLines { bucket, cluster, passphrase: Some(passphrase) }))
 }
 
-fn ask_passphrase(connection: &Connection, arguments: &BucketArguments) -> CommandResult<Option<Secret>> {
+fn ask_passphrase(connection: &Connection, arguments: &StoreArguments) -> CommandResult<Option<Secret>> {
     let mut secrets = Secrets::new(ACTION);
     if io::stdin().is_terminal() {
         connection.inform(
@@ -142,7 +128,7 @@ fn ask_passphrase(connection: &Connection, arguments: &BucketArguments) -> Comma
 }
 
 /// Fails if the user gives `pm dev` a passphrase, because it would send readable backups nevertheless.
-fn refuse_passphrase(arguments: &BucketArguments) -> CommandResult {
+fn refuse_passphrase(arguments: &StoreArguments) -> CommandResult {
     let is_piped = !io::stdin().is_terminal();
     if arguments.passphrase_stdin || (is_piped && Secrets::new(ACTION).read_last_line("Passphrase")?.is_some()) {
         return Err(CommandError::failed(ACTION, "`pm dev` cannot encrypt its backups, so it takes no passphrase")

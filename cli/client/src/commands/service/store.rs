@@ -38,6 +38,12 @@ pub(crate) struct StoreArguments {
     /// Keep backups on the pacemakers.
     #[arg(long, conflicts_with = "bucket")]
     here: bool,
+    /// Fail unless standard input has a passphrase on the line after the secret key.
+    #[arg(long, requires = "bucket")]
+    pub(crate) passphrase_stdin: bool,
+    /// Do not encrypt the backups with the passphrase, so that anyone with access to the bucket can read them.
+    #[arg(long, requires = "bucket")]
+    pub(crate) no_encrypt: bool,
 }
 
 /// The bucket that the arguments name. Asks for its secret key.

@@ -164,14 +164,12 @@ async fn with_rollback_advice(
     let advice = if status.is_ok_and(|now| now.protocol > before.status.protocol) {
         "The cluster has adopted a new protocol version, so its pacemakers cannot go back.".to_owned()
     } else {
-        // A restart would leave the ports with systemd, where an older pm cannot take them.
         // The version is compared, because the last machine may have failed before its program was replaced.
         let commands = upgraded.iter().rev().map(|(_, server)| {
             let path = server.facts.program.path.display();
             let version = &server.version;
             let script = format!(
-                "{path} --version | grep -qF {version} && install {PREVIOUS} {path} && systemctl stop paasmaker && \
-                 systemctl start paasmaker"
+                "{path} --version | grep -qF {version} && install {PREVIOUS} {path} && systemctl restart paasmaker"
             );
             format!("\n  on {server}, as root: sh -c {}", quoted(&script))
         });

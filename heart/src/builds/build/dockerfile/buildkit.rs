@@ -160,7 +160,7 @@ fn copies_windows_lines(instruction: &Instruction) -> bool {
 }
 
 /// The file that the built-in frontend can read, with the same line numbers, and the frontend that it named.
-/// It works on bytes, because Docker accepts any encoding in commands and comments.
+/// It works on bytes, because Docker accepts any encoding in comments.
 fn normalize(dockerfile: &[u8], instructions: &[Instruction]) -> (Vec<u8>, Option<String>) {
     let mut lines: Vec<Vec<u8>> = dockerfile
         .split_inclusive(|byte| *byte == b'\n')

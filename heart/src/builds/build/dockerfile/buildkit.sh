@@ -64,7 +64,7 @@ start 'API listen' dockerd --config-file engine.json --host "$DOCKER_HOST" --gro
     --bridge none --iptables=false --ip6tables=false --ip-forward=false --ip-masq=false --userland-proxy=false
 engine=$!
 cd - > /dev/null
-# Format 7 could leave the layers of another builder here.
+# Upgrade from format 7: it could leave the layers of another builder here.
 rm -rf /cache/buildah
 
 # BuildKit gives a step only the arguments that it declares, and the secrets that it mounts.

@@ -468,7 +468,7 @@ impl Pair<'_> {
             }
             let may_be_outdated = node == self.primary && self.record.standby.is_none() && !self.state.is_silent(node);
             let advice = if may_be_outdated {
-                "; if an earlier version of `pm` started it, reboot its machine once"
+                "; if an earlier version of `pm` started it, run `pm service restart` for it once"
             } else {
                 ""
             };
