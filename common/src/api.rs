@@ -39,6 +39,7 @@ pub mod notifications;
 pub mod offers;
 pub mod outdated;
 pub mod packages;
+pub mod plans;
 mod problem;
 pub mod proofs;
 pub mod protection;

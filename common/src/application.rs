@@ -63,6 +63,9 @@ pub struct VersionSpec {
     /// True if the previous release stops as soon as this one is current, instead of staying warm for a rollback.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stops_previous_release: bool,
+    /// True if its deployment ends with a visit of the first page, and a first start is corrected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_observed: bool,
     /// True if a deployment of other code backs up the data first, and returns to it if it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backs_up: bool,

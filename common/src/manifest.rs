@@ -222,6 +222,17 @@ fn replace_text(text: &str, node: &tree::Node, replacement: &str) -> Option<Stri
     Some(format!("{before}{}", rest.replacen(node.text()?, replacement, 1)))
 }
 
+/// A manifest as it is written, without defaults. None if it is not YAML.
+pub fn as_json(text: &str) -> Option<serde_json::Value> {
+    let (root, _) = parse_foreign(text).ok()?;
+    read::json_value(&root).ok()
+}
+
+/// True for a manifest that `pm deploy` has concluded, with a record of its rules.
+pub fn has_recorded_plan(text: &str) -> bool {
+    as_json(text).is_some_and(|manifest| manifest.pointer("/application/plan").is_some())
+}
+
 /// Reads another platform's YAML, with notices about anything unusual.
 ///
 /// # Errors

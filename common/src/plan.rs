@@ -73,6 +73,11 @@ impl PlanItem {
         Self { kind: PlanItemKind::Warning, ..Self::notice(text) }
     }
 
+    /// True for a conclusion.
+    pub fn is_conclusion(&self) -> bool {
+        self.kind == PlanItemKind::Conclusion
+    }
+
     /// The item as a line of output, which shows its kind.
     pub fn labeled(&self) -> String {
         match self.kind {

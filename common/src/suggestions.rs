@@ -28,26 +28,12 @@ pub const SERVICES_KEY: &str = "services";
 /// The key of notices about imported settings in the response to a deployment.
 pub const SETTINGS_KEY: &str = "settings";
 
-/// The variable that marks an application whose needs `pm deploy` works out. Applications that were created before
-/// `pm deploy` could do that lack the variable, and so are deployed as they always were.
-pub const PLAN: &str = "PAASMAKER_PLAN";
-/// The value of [`PLAN`] for applications that keep the first rules, because later rules would change their builds.
-pub const FIRST_PLAN: &str = "on";
-/// The value of [`PLAN`] in the manifests of all later generations: older clusters observe a first start only with this
-/// value.
-pub const SECOND_PLAN: &str = "2";
-/// The variable that records the third generation, and that all later generations keep. It is needed because the
-/// programs of format 6 take any other value of [`PLAN`] for the second generation.
-pub const RULES: &str = "PAASMAKER_RULES";
-/// The only value of [`RULES`].
-pub const THIRD_PLAN: &str = "3";
-/// The variable that records the number of a generation after the third. A program that lacks this generation uses its
-/// newest generation, so later generations need no further variable.
-pub const GENERATION: &str = "PAASMAKER_GENERATION";
-/// The value of [`GENERATION`] for new applications. A user chooses these rules by setting [`PLAN`] to this value.
-pub const FOURTH_PLAN: &str = "4";
+/// The variables with which the programs of format 7 recorded their newest rules in a manifest.
+// Upgrade from format 7: its pacemakers need them, and its releases have them until their next deployment.
+pub const FORMAT_7_PLAN: [(&str, &str); 3] =
+    [("PAASMAKER_PLAN", "2"), ("PAASMAKER_RULES", "3"), ("PAASMAKER_GENERATION", "4")];
 
-/// True for a value of [`PLAN`] with which the cluster observes the files that an application writes.
-pub fn is_observed(plan: &str) -> bool {
-    plan.parse::<u32>().is_ok_and(|generation| generation >= 2)
+/// True for a variable of [`FORMAT_7_PLAN`].
+pub fn records_generation(variable: &str) -> bool {
+    FORMAT_7_PLAN.iter().any(|(name, _)| *name == variable)
 }

@@ -46,6 +46,7 @@ mod openapi;
 mod packages;
 mod passwords;
 mod peer;
+mod plans;
 mod problems;
 mod proofs;
 mod protection;

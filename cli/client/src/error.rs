@@ -48,6 +48,8 @@ pub mod code {
     pub const FILE: &str = "file";
     /// A project needs variables that only its user knows.
     pub const VARIABLES_MISSING: &str = "variables_missing";
+    /// Today's rules would change an application in a way that its owner must accept.
+    pub const PLAN_CHANGED: &str = "plan_changed";
     /// The job failed.
     pub const JOB_FAILED: &str = "job_failed";
     /// A run of a cron did not succeed.

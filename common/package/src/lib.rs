@@ -15,6 +15,8 @@ mod build_context;
 mod contents;
 #[cfg(target_os = "linux")]
 mod copy;
+mod decompress;
+mod deployed_source;
 mod error;
 mod git_ignored;
 mod gitignore_files;
@@ -32,6 +34,7 @@ pub use build_context::BuildContext;
 pub use contents::{Contents, EXCLUDED_NAMES, Exemptions, PMIGNORE, PULLED_HEADER};
 #[cfg(target_os = "linux")]
 pub use copy::{copy_tree, time_of_deployment, time_of_files};
+pub use deployed_source::unpack_deployed_source;
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;
 pub use gitignore_files::GitIgnoreFiles;

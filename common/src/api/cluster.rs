@@ -11,6 +11,14 @@ use crate::node::Role;
 use crate::protocol::ProtocolVersion;
 use crate::time::{Span, Timestamp};
 
+/// Show the protocol version that the cluster has adopted.
+pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolVersion>> = Endpoint::get(
+    "/v1/protocol",
+    "read the cluster's protocol version",
+    "Show the protocol version that all pacemakers have adopted",
+)
+.in_any_scope();
+
 /// Check whether this pacemaker serves all acknowledged changes. Outside `/v1`, for supervisors and load balancers.
 pub const READY: Endpoint<(), NoQuery, (), Text> = Endpoint::get(
     "/readyz",

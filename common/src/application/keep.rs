@@ -18,7 +18,6 @@ use super::image_path::absolute_path;
 use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
-use crate::suggestions::{PLAN, SECOND_PLAN, THIRD_PLAN};
 use crate::time::Timestamp;
 
 /// The usual extensions of SQLite databases.
@@ -264,16 +263,6 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
 }
 
 impl VersionSpec {
-    /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by
-    /// `pm init`.
-    pub fn has_current_plan(&self) -> bool {
-        // `apply` depends on this list, so it cannot grow. Later generations write the value of the second generation.
-        self.instance_types
-            .iter()
-            .filter_map(|spec| spec.env.get(PLAN))
-            .any(|plan| [SECOND_PLAN, THIRD_PLAN].contains(&plan.as_str()))
-    }
-
     /// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keep::KeptPath;
 
-/// The variable that chooses the rule, with the value [`KEEP`] or [`WARN`].
+/// The variable that chooses the rule, with the value [`KEEP`], which is the default, or [`WARN`].
 pub const WRITTEN_FILES: &str = "PAASMAKER_WRITTEN_FILES";
 /// The value of [`WRITTEN_FILES`] that turns the rule on.
 pub const KEEP: &str = "keep";

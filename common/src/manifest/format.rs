@@ -86,6 +86,12 @@ static APPLICATION: Table = Table(&[
         "False to stop the previous release once the new one is current, instead of keeping it ready for a rollback.",
         Shape::Boolean,
     ),
+    Key::optional(
+        "observe",
+        "True to load the first page after each deployment, and to correct the port and kept paths of a first start.",
+        Shape::Boolean,
+    ),
+    Key::optional("plan", "The rules and the pins of a concluded manifest. Only `pm deploy` writes it.", Shape::Free),
     Key::optional("env", "Environment variables for every instance type.", Shape::Variables),
     Key::optional(
         "secrets",

@@ -62,6 +62,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         keep: Vec::new(),
         skips_comparison: is_turned_off(application, "compare_releases")?,
         stops_previous_release: is_turned_off(application, "keep_warm")?,
+        is_observed: boolean(application, "observe")?,
         backs_up: boolean(application, "backup_first")?,
         standby: boolean(application, "standby")?,
         recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
@@ -339,7 +340,7 @@ pub(super) fn json_map(node: &Node) -> Read<BTreeMap<String, Value>> {
     node.entries().iter().map(|entry| Ok((entry.key.clone(), json_value(&entry.value)?))).collect()
 }
 
-fn json_value(node: &Node) -> Read<Value> {
+pub(super) fn json_value(node: &Node) -> Read<Value> {
     match &node.content {
         Content::List(items) => items.iter().map(|item| json_value(item)).collect(),
         Content::Map(_) => json_map(node).map(|map| Value::Object(map.into_iter().collect())),

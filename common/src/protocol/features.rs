@@ -44,5 +44,6 @@ features! {
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
+        OnePlan: "one plan for all applications",
     ],
 }

@@ -358,6 +358,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
     VersionSpec {
         skips_comparison: false,
         stops_previous_release: false,
+        is_observed: false,
         standby: false,
         backs_up: false,
         recipe: None,

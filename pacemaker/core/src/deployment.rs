@@ -9,6 +9,7 @@ use common::api::applications::{Observation, Seeds};
 use common::digest::Digest;
 use common::id::{ApplicationName, JobId, WorkspaceStub};
 use common::job::StepName;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::write::{settings_of, with_definition};
@@ -51,6 +52,10 @@ pub struct Deployment {
 }
 
 impl LogCommand for Deployment {
+    fn needs(&self) -> Option<Feature> {
+        self.release.needs()
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut message = self.release.audit(state)?;
         if let Some(wanted) = self.changed_definition() {

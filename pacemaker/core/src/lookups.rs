@@ -18,6 +18,7 @@ pub mod losses;
 pub mod managed_servers;
 pub mod migrations;
 pub mod missing_software;
+pub mod plans;
 pub mod previews;
 pub mod rehearsals;
 pub mod releases;

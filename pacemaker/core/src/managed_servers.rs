@@ -213,6 +213,7 @@ fn server_version_spec(server: &Server, name: ApplicationName) -> Result<Version
     Ok(VersionSpec {
         skips_comparison: false,
         stops_previous_release: false,
+        is_observed: false,
         standby: false,
         backs_up: false,
         recipe: None,

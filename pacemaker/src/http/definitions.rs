@@ -14,6 +14,7 @@ use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key, parse_service_setting, values_of};
 use common::rights::UserRole;
+use pacemaker_core::lookups::plans;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::define::Operation;
@@ -233,7 +234,7 @@ pub(super) async fn retry(api: &Api, request: RetryRequest<'_>) -> ApiResult<Opt
             return None;
         }
 
-        let is_first = application.current.is_none() && release.spec.has_current_plan();
+        let is_first = application.current.is_none() && plans::is_observed(state, &release.spec);
         let observation = is_first.then(Observation::default);
         Some(define_from_release(state, id, release).map(|define| Define { observation, ..define }))
     });

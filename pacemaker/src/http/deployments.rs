@@ -38,7 +38,7 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
 use crate::http::scopes::find_application;
 use crate::http::workspaces::unexpected_outcome;
-use crate::http::{Api, images, packages, written_files};
+use crate::http::{Api, images, packages, protocol, written_files};
 
 /// The most attempts to derive and propose a deployment. Concurrent changes, such as the autoscaler's, can make a
 /// derived deployment stale.
@@ -46,6 +46,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Deploys an uploaded source.
 pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>) -> ApiResult<JobStarted> {
+    protocol::check_planner(&api, &call.headers, &call.body)?;
     let submission = Submission::of_upload(&api, call.body)?;
     deploy(&api, &call.caller, call.key, submission).await
 }

@@ -15,7 +15,8 @@ use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, 
 use common::manifest::image_templates;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{Settings, VariableName};
-use common::suggestions::{GENERATION, PLAN, RULES};
+use common::protocol::Feature;
+use common::suggestions::records_generation;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome, RevealVariable, SettingChanges};
 use pacemaker_core::lookups::previews::{self, preview_source};
@@ -36,6 +37,7 @@ use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
+use crate::http::protocol::is_from_older_pm;
 use crate::http::scopes::unknown_scope;
 use crate::http::written_files::propose_checked;
 
@@ -72,6 +74,10 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiRes
         if call.query.inherited == Some(true) {
             views.extend(inherited_variables(state, application));
             views.extend(from_original(state, application));
+        }
+        // Upgrade from format 7: its `pm` chooses its rules by these variables.
+        if state.supports(Feature::OnePlan) && !is_from_older_pm(&call.headers, Feature::OnePlan) {
+            views.retain(|view| view.source.is_none() || !records_generation(view.name.as_str()));
         }
         Some(views)
     });
@@ -149,7 +155,7 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
 
     let mut views = inherited_variables(state, original);
     views.retain(|view| {
-        [PLAN, RULES, GENERATION].contains(&view.name.as_str()) || view.source.as_deref() == Some("workspace")
+        records_generation(view.name.as_str()) || view.source.as_deref() == Some("workspace")
     });
     views
 }

@@ -1,7 +1,8 @@
-//! Views and checks of releases: their source (`deploy`), their settings (`overrides`, `required`, `reveal`), and their
+//! Views and checks of releases: their source and plan (`source`, `plan`), their settings (`overrides`, `required`, `reveal`), and their
 //! share of the visitors (`weights`).
 
 pub mod overrides;
+pub mod plan;
 pub mod required;
 pub mod reveal;
 pub mod source;

@@ -5,12 +5,15 @@
 
 pub(crate) mod advice;
 mod arguments;
+mod format_7;
 mod image;
 mod job;
 mod needs;
 mod output;
 mod package;
+mod pins;
 mod plan;
+mod plan_changes;
 mod rebuild;
 mod recognition;
 pub(crate) mod rehearsed;

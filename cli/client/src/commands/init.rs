@@ -9,7 +9,7 @@ use clap::{Args, ValueHint};
 use common::id::ApplicationName;
 use common::manifest;
 use common::plan::PlanItem;
-use common::suggestions::{PLAN, SERVICES_KEY};
+use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
 use project::{DetectedProject, Needs, Toolchains};
 
@@ -120,7 +120,7 @@ fn detect(
              `pm deploy --dry-run` shows what would change",
         ));
     }
-    if detected.manifest.contains(PLAN) {
+    if checked.spec.is_observed {
         detected.plan.push(PlanItem::notice(
             "this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would \
              change, such as `keep`, `release` and `env`",

@@ -41,8 +41,8 @@ pub(crate) struct RecognitionOptions<'a> {
     /// None if the application uses the programs of the nodes.
     pub(crate) toolchains: Option<Toolchains<'a>>,
     pub(crate) approach: Approach,
-    /// The existing parts of the application; none if its needs must not be worked out.
-    pub(crate) existing: Option<&'a ExistingApplication>,
+    /// The existing parts of the application.
+    pub(crate) existing: &'a ExistingApplication,
     pub(crate) compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
     pub(crate) member: Option<&'a str>,
@@ -58,7 +58,7 @@ impl RecognitionOptions<'_> {
             runtimes: &[],
             toolchains: None,
             approach,
-            existing: Some(&*NO_EXISTING_APPLICATION),
+            existing: &NO_EXISTING_APPLICATION,
             compose: ComposeOptions::default(),
             member: None,
             dockerfile: None,
@@ -202,6 +202,11 @@ impl ApproachArguments {
             dockerfile: self.dockerfile.as_deref().map(|path| path.trim_start_matches("./")),
             ..RecognitionOptions::new(self.chosen().unwrap_or_default())
         }
+    }
+
+    /// Drops `--dockerfile`.
+    pub(crate) fn forget_dockerfile(&mut self) {
+        self.dockerfile = None;
     }
 
     /// Refuses `--dockerfile=PATH` where it has no effect. Scripts may pass the flag without a path, so that only

@@ -9,7 +9,6 @@ use std::{fs, io};
 
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::instance::{Failure, FailureCode};
-use common::suggestions::{PLAN, is_observed};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, file_locks, remove};
@@ -115,12 +114,9 @@ async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, start
     }
 
     let subject = assigned.subject.clone();
-    let is_watched = assigned.env.get(PLAN).is_some_and(|plan| is_observed(plan));
     let check = move || {
-        if is_watched {
-            keep::check_no_new_database(&directory, started, &subject)?;
-        }
-        keep::check_no_lost_database(&directory, started, &subject)
+ keep::check_no_new_database(&directory, started, &subject)?;
+ keep::check_no_lost_database(&directory, started, &subject)
     };
     keep::blocking(move || Ok(check())).await?
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
-use common::suggestions::PLAN;
 use common::time::Span;
 use nix::sched::{CloneFlags, setns};
 use tokio::sync::oneshot;
@@ -28,7 +27,7 @@ const USUAL_TIMEOUT: Span = Span::seconds(60);
 
 /// True if an instance fails as soon as it is found on another port. Other instances get their whole `start_timeout`.
 pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
-    assigned.env.contains_key(PLAN)
+    assigned.is_observed
         && assigned.start_timeout <= USUAL_TIMEOUT
         && assigned.network.as_ref().is_none_or(|network| network.uses_allocated_port)
 }

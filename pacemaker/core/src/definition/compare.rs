@@ -195,6 +195,7 @@ impl Facts {
             prepare: _,
             skips_comparison: _,
             stops_previous_release: _,
+            is_observed: _,
             backs_up: _,
             standby: _,
             recipe: _,

@@ -22,6 +22,7 @@ use crate::lookups::jobs;
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::definitions::{Code, DataSource, Definition, DefinitionUndo};
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::lookups::plans;
 use crate::records::procedures::{FirstStart, FirstStartStage, Procedure, Work};
 use crate::releases::change::add_application;
 use crate::releases::deploy::Deploy;
@@ -242,7 +243,7 @@ pub(crate) fn observe_deployment(change: &mut Transition<'_>, outcome: &Outcome,
     };
 
     let is_first = jobs::release_of(change.state, job).is_some_and(|(application, version)| {
-        application.current.is_none() && (observation.is_concluded || version.spec.has_current_plan())
+        application.current.is_none() && (observation.is_concluded || plans::is_observed(change.state, &version.spec))
     });
 
     if let Some(record) = change.job(job) {

@@ -77,7 +77,7 @@ pub fn found_data(
     mut writers: Vec<SearchResult>,
 ) -> Option<FoundData> {
     let is_replaced = application.current != Some(next.number);
-    if !is_replaced || !kept_paths::keeps_found_data(state, application.current_version()?, next) {
+    if !is_replaced || !kept_paths::keeps_found_data(state, application, application.current_version()?, next) {
         return None;
     }
 

@@ -81,6 +81,7 @@ mod tests {
         let mut spec = VersionSpec {
             skips_comparison: false,
             stops_previous_release: false,
+            is_observed: false,
             standby: false,
             backs_up: false,
             recipe: None,

@@ -3,9 +3,9 @@
 use common::application::written::{KEEP, WARN, WRITTEN_FILES};
 use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;
-use common::suggestions::GENERATION;
+use common::protocol::Feature;
 
-use crate::lookups::{migrations, releases};
+use crate::lookups::{migrations, plans, releases};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::Value;
@@ -65,24 +65,30 @@ pub fn nodes_of_writers(state: &State, application: &Application) -> Vec<NodeId>
 }
 
 /// True if a switch between two versions keeps the data that hearts find.
-pub fn keeps_found_data(state: &State, current: &Version, next: &Version) -> bool {
-    current.spec.has_current_plan() || keeps_written_files(state, current, next)
+pub fn keeps_found_data(state: &State, application: &Application, current: &Version, next: &Version) -> bool {
+    if state.supports(Feature::OnePlan) {
+        // A managed server has all of its data in a directory service.
+        return application.serves.is_none();
+    }
+    plans::had_second_generation(&current.spec) || keeps_written_files(state, application, current, next)
 }
 
 /// True if a switch between two versions follows [the rule](common::application::written) for written files.
-pub fn keeps_written_files(state: &State, current: &Version, next: &Version) -> bool {
-    if !state.follows(ReplayRule::WrittenFiles) {
-        return false;
-    }
-
-    // Only plans of the fourth generation and later have this variable.
-    let is_default = |version: &Version| version.types().any(|spec| spec.env.contains_key(GENERATION));
+pub fn keeps_written_files(state: &State, application: &Application, current: &Version, next: &Version) -> bool {
     let is_chosen = |version: &Version| match variable_of(version, WRITTEN_FILES)?.trim() {
         value if value.eq_ignore_ascii_case(KEEP) => Some(true),
         value if value.eq_ignore_ascii_case(WARN) => Some(false),
         _ => None,
     };
 
+    if state.supports(Feature::OnePlan) {
+        return application.serves.is_none() && is_chosen(next).unwrap_or(true);
+    }
+    if !state.follows(ReplayRule::WrittenFiles) {
+        return false;
+    }
+
+    let is_default = |version: &Version| plans::had_fourth_generation(&version.spec);
     // Files that were written under the rule still get it if the next version does not say, as after a rollback.
     let had_rule = is_chosen(current).unwrap_or_else(|| is_default(current));
     is_chosen(next).unwrap_or_else(|| had_rule || is_default(next))
@@ -112,7 +118,7 @@ pub fn due_search(state: &State, id: JobId) -> Option<(StepName, Vec<(InstanceId
     let is_due = matches!(step, StepName::Release | StepName::Place)
         && needed_steps.iter().all(is_ahead)
         && state.follows(ReplayRule::FoundData)
-        && keeps_found_data(state, current, next)
+        && keeps_found_data(state, application, current, next)
         && migrations::awaited_restore(state, application).is_none();
     is_due.then(|| (step, last_instances(state, application, current, next)))
 }

@@ -15,6 +15,7 @@ use common::secret::Secret;
 use common::settings::VariableName;
 use common::time::Timestamp;
 use common::version_checks::{check_spec, crons_of};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{check_cron_key, check_idle, check_instances, check_version_limit, instances_of};
@@ -81,6 +82,10 @@ pub struct Deploy {
 }
 
 impl LogCommand for Deploy {
+    fn needs(&self) -> Option<Feature> {
+        self.spec.is_observed.then_some(Feature::OnePlan)
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = deployment_scope(state, &self.workspace, &self.spec.application)?;
         let current_release = match scope {

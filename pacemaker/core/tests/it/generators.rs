@@ -78,6 +78,7 @@ pub(crate) fn version_spec(application: &str, instance_types: Vec<InstanceTypeSp
     VersionSpec {
         skips_comparison: false,
         stops_previous_release: false,
+        is_observed: false,
         standby: false,
         backs_up: false,
         recipe: None,

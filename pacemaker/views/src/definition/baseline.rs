@@ -7,6 +7,7 @@ use common::id::{ApplicationName, Generation, JobId, VersionNumber, WorkspaceStu
 use common::job::{JobKind, StepName};
 use common::manifest::service::PARAMETERS;
 use common::time::Timestamp;
+use common::suggestions::records_generation;
 use pacemaker_core::State;
 use pacemaker_core::command::{ApplyContext, Command, Define, Outcome, Rejection, ReturnToPoint};
 use pacemaker_core::definition::compare::{self, Effect, Facts};
@@ -134,6 +135,7 @@ impl Baseline {
         notes.extend(self.protection_effects(state, application, &mut wanted));
 
         let mut effects = compare::differences(&self.running, &wanted);
+        effects.retain(|effect| effect.part != Part::InheritedVariable || !records_generation(&effect.name));
         effects.extend(repository_options(&self.running, &wanted));
         effects.extend(notes);
         effects.extend(self.kept_versions(state, application, &wanted));

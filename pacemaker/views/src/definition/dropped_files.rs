@@ -114,7 +114,7 @@ impl<'a> CheckedChange<'a> {
     /// True if only this change would turn the rule on. The advised commands come before it and also replace the
     /// instances, so they must keep the safe paths themselves.
     fn is_rule_new(&self) -> bool {
-        !kept_paths::keeps_written_files(self.after, self.current, self.current)
+        !kept_paths::keeps_written_files(self.after, self.application, self.current, self.current)
     }
 
     fn describe_keeping(&self, dropped: &[String], found_paths: &[KeptPath], written: &[WrittenData]) -> String {

@@ -142,7 +142,7 @@ impl ReleaseChange<'_> {
             is_replaced || is_scaled_down || is_being_published(state, application.id)
         };
 
-        let rule = WrittenFilesRule::between(state, current, next);
+        let rule = WrittenFilesRule::between(state, application, current, next);
         let found_paths = self.found_paths(rule.as_ref(), reports);
         let is_lost = |path: &str| {
             let is_found = found_paths.iter().any(|found| Path::new(path).starts_with(found.path()));

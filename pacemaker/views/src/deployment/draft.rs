@@ -13,6 +13,7 @@ use pacemaker_core::command::{Command, Deploy, Deployment, Rejection};
 use pacemaker_core::definition::write;
 use pacemaker_core::limits::SEEDS_MAX_BYTES;
 use pacemaker_core::lookups::definitions::definition_of;
+use pacemaker_core::lookups::plans;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::{Imported, Value};
@@ -183,7 +184,7 @@ impl<'a> Draft<'a> {
             return None;
         }
 
-        let is_planned = options.source.is_upload() && self.spec.has_current_plan();
+        let is_planned = options.source.is_upload() && plans::is_observed(self.state, &self.spec);
         options.observation.clone().or_else(|| is_planned.then(Observation::default))
     }
 

@@ -6,11 +6,10 @@ use common::assignment::DISK_RESERVE_BYTES;
 use common::id::ApplicationId;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::size::ByteSize;
-use common::suggestions::PLAN;
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::definition::invalid;
-use pacemaker_core::lookups::{kept_paths, service_kinds};
+use pacemaker_core::lookups::{kept_paths, plans, service_kinds};
 use pacemaker_core::node_reports::NodeReports;
 
 use crate::deployment::draft::Draft;
@@ -93,7 +92,7 @@ pub(super) fn keep_paths(draft: &mut Draft<'_>, suggested: &[KeptPath]) -> Resul
 /// True if the project's files reference a database, or another workspace has both the database and the paths.
 fn has_suggested_database(draft: &Draft<'_>) -> bool {
     // A plan suggests no database that a failed deployment has added.
-    let is_planned = draft.spec.instance_types.iter().any(|spec| spec.env.contains_key(PLAN));
+    let is_planned = plans::is_observed(draft.state, &draft.spec);
     is_planned || !draft.request.options.suggested_services.is_empty() || draft.request.content.package.is_some()
 }
 

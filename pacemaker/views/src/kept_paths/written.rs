@@ -7,7 +7,7 @@ use common::application::written::{DISPOSABLE_PATHS, WrittenData};
 use common::id::JobId;
 use pacemaker_core::State;
 use pacemaker_core::lookups::kept_paths::{keeps_written_files, variable_of};
-use pacemaker_core::records::applications::Version;
+use pacemaker_core::records::applications::{Application, Version};
 
 /// The treatment of written files in a switch that follows [the rule](common::application::written).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +20,8 @@ pub struct WrittenFilesRule {
 
 impl WrittenFilesRule {
     /// None if the switch only warns about written files.
-    pub fn between(state: &State, current: &Version, next: &Version) -> Option<Self> {
-        if !keeps_written_files(state, current, next) {
+    pub fn between(state: &State, application: &Application, current: &Version, next: &Version) -> Option<Self> {
+        if !keeps_written_files(state, application, current, next) {
             return None;
         }
 
@@ -37,7 +37,7 @@ impl WrittenFilesRule {
     pub fn of_job(state: &State, id: JobId) -> Option<Self> {
         let job = state.job(id)?;
         let application = state.applications().get(&job.application)?;
-        Self::between(state, application.current_version()?, application.versions.get(&job.version_number)?)
+        Self::between(state, application, application.current_version()?, application.versions.get(&job.version_number)?)
     }
 
     /// The paths of an instance that the switch keeps. `data_paths` keep its databases and keys.

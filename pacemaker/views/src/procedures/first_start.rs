@@ -13,7 +13,7 @@ use common::plan::PlanItem;
 use pacemaker_core::command::{ContinueFirstStart, Define, Rejection};
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::lookups::definitions::definition_of;
-use pacemaker_core::lookups::jobs;
+use pacemaker_core::lookups::{jobs, plans};
 use pacemaker_core::procedures::first_start::{Remedy, keeping_notice, not_corrected};
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::procedures::{FirstStart, FirstStartStage, Work};
@@ -58,7 +58,7 @@ pub fn due_visit(state: &State, job: JobId) -> Option<DueVisit> {
         application: application.id,
         observation: work.observation.clone(),
         is_first: work.is_first,
-        keeps: work.is_first && version.spec.has_current_plan(),
+        keeps: work.is_first && plans::is_observed(state, &version.spec),
     })
 }
 

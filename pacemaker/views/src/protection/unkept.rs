@@ -54,12 +54,12 @@ impl<'a> Replacement<'a> {
 
     /// The rule for written files that the job will follow, if any.
     pub fn rule(&self) -> Option<WrittenFilesRule> {
-        WrittenFilesRule::between(self.after, self.current, self.next)
+        WrittenFilesRule::between(self.after, self.application, self.current, self.next)
     }
 
     /// The instances that the job will search for data.
     pub fn searched_instances(&self) -> Vec<(InstanceId, NodeId)> {
-        if !kept_paths::keeps_found_data(self.after, self.current, self.next) {
+        if !kept_paths::keeps_found_data(self.after, self.application, self.current, self.next) {
             return Vec::new();
         }
         kept_paths::last_instances(self.after, self.application, self.current, self.next)

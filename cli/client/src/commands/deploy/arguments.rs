@@ -59,6 +59,10 @@ pub(crate) struct DeployArguments {
     pub(crate) auto_update: Option<bool>,
     #[command(flatten)]
     pub(crate) approach: ApproachArguments,
+    /// Accept the types, release commands, kept paths and language version that today's rules conclude, instead of
+    /// those that are pinned to the running release.
+    #[arg(long, conflicts_with_all = ["manifest", "rebuild", "pull", "update_tools"])]
+    pub(crate) replan: bool,
     /// Start the new release next to the current one, without making it current.
     #[arg(long)]
     pub(crate) no_promote: bool,

@@ -11,9 +11,7 @@ use common::id::ServiceName;
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
-use common::suggestions::PLAN;
-use common::workspace::PREVIEW_OF;
-use project::{ExistingApplication, ExistingType, Generation};
+use project::{ExistingApplication, ExistingType};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -21,19 +19,12 @@ use crate::projects::manifest::Manifest;
 use crate::system::random_text;
 use crate::terminal::suggestion::with_workspace;
 
-/// The parts of an application that already exist in the cluster.
-pub(super) struct ApplicationInCluster {
-    pub(super) existing: ExistingApplication,
-    /// False if the application runs without a plan.
-    pub(super) is_planned: bool,
-}
-
 /// The existing parts of an application.
 pub(super) async fn fetch_existing(
     connection: &Connection,
     view: Option<&ApplicationView>,
     action: &str,
-) -> CommandResult<ApplicationInCluster> {
+) -> CommandResult<ExistingApplication> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
     let workspaces = connection.get(&workspaces::LIST, (), action).await?;
     let workspace = workspaces.iter().find(|workspace| workspace.stub == connection.workspace);
@@ -48,26 +39,10 @@ pub(super) async fn fetch_existing(
         existing.variables.extend(variables);
     }
 
-    let mut generation = Some(Generation::default());
     if let Some(view) = view {
-        let settings = fetch_variables(connection, view, action).await?;
-        // A preview inherits the plan's generation from its original.
-        if has_run(&view) || workspace.is_some_and(|workspace| workspace.tags.contains_key(PREVIEW_OF)) {
-            generation = Generation::of_release(|name| {
-                let setting = settings.iter().find(|setting| setting.name.as_str() == name)?;
-                Some(setting.value.as_deref().unwrap_or_default())
-            });
-        }
-        add_application(view, settings, &mut existing);
+        add_application(view, fetch_variables(connection, view, action).await?, &mut existing);
     }
-    if generation.is_some()
-        && let Some(chosen) = existing.variables.get(PLAN)
-    {
-        generation = Generation::parse(chosen);
-    }
-
-    existing.generation = generation.unwrap_or(Generation::First);
-    Ok(ApplicationInCluster { existing, is_planned: generation.is_some() })
+    Ok(existing)
 }
 
 /// All variables of an application.

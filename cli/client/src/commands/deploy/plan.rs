@@ -10,7 +10,8 @@ use common::plan::PlanItem;
 use project::without_suggestions;
 
 use super::package::Package;
-use super::recognition::recognize_for_cluster;
+use super::plan_changes::PlanChanges;
+use super::recognition::{RecognizedProject, recognize_for_cluster};
 use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
 use crate::error::{CommandResult, code};
@@ -24,7 +25,7 @@ pub(super) struct Plan {
     pub(super) before: Option<ApplicationView>,
     /// Completes "could not …".
     pub(super) action: String,
-    /// The lines that have been printed.
+    /// The lines of the plan.
     pub(super) items: Vec<PlanItem>,
     /// The answers to questions, and the generated secrets.
     pub(super) settings: Vec<SettingChange>,
@@ -45,23 +46,23 @@ impl Plan {
         let label = deployment.label.clone().unwrap_or_else(|| directory.display().to_string());
         let action = format!("deploy `{name}` from {label} to workspace `{}`", connection.workspace);
 
-        let manifest = recognize_for_cluster(connection, arguments, manifest).await?;
+        let RecognizedProject { manifest, previous_plan } = recognize_for_cluster(connection, arguments, manifest).await?;
         let before = application_before(connection, &name).await;
 
         let items = items_of(connection, &manifest, before.as_ref());
 
         let mut observation = observation_of(deployment, &manifest);
         let has_kept_paths = before.as_ref().is_some_and(|view| !view.keep.is_empty());
-        // The cluster observes a planned manifest anyway. Any other manifest is only checked for hidden files.
-        if observation.is_none() && has_kept_paths && !manifest.checked.spec.has_current_plan() {
+        // The cluster observes a manifest with `observe` anyway. Any other manifest is only checked for hidden files.
+        if observation.is_none() && has_kept_paths && !manifest.checked.spec.is_observed {
             observation.get_or_insert_default().skips_visit = true;
         }
 
-        if manifest.is_recognized() {
-            connection.inform(plan_heading(directory));
-        }
-        for item in &items {
-            connection.progress.item(item);
+        let shows_all = previous_plan.is_empty() || connection.review.is_dry_run || connection.progress.is_verbose;
+        if shows_all {
+            print_whole(connection, manifest.is_recognized().then(|| plan_heading(directory)), &items);
+        } else {
+            print_changes(connection, &PlanChanges::between(&previous_plan, &items));
         }
 
         let project = Project { directory, named: deployment.source_as_named.as_ref().unwrap_or(directory) };
@@ -127,6 +128,25 @@ impl Plan {
         request.suggested_keep.extend(manifest.needs.image_databases.iter().cloned());
         request
     }
+}
+
+fn print_whole(connection: &Connection, heading: Option<&str>, items: &[PlanItem]) {
+    if let Some(heading) = heading {
+        connection.inform(heading);
+    }
+    for item in items {
+        connection.progress.item(item);
+    }
+}
+
+fn print_changes(connection: &Connection, PlanChanges { changed, warnings }: &PlanChanges) {
+    let heading = if changed.is_empty() {
+        "the plan has not changed (`pm deploy --dry-run` prints it)"
+    } else {
+        "the plan has changed (`pm deploy --dry-run` prints all of it):"
+    };
+    print_whole(connection, Some(heading), changed);
+    print_whole(connection, None, warnings);
 }
 
 /// The application as it is before the deployment. None if it does not exist yet, or cannot be read.

@@ -3,16 +3,20 @@
 
 use std::path::Path;
 
+use common::api::plans::{self, RunningPlan};
 use common::api::runtimes::RuntimeView;
 use common::api::{ApplicationView, InstanceTypeView, runtimes};
 use common::application::image::Capability;
 use common::id::ApplicationName;
 use common::manifest::runtime::IMAGE;
+use common::plan::PlanItem;
+use common::suggestions::VERSIONS;
+use project::pins::{Pin, PlanRecord};
 use project::{Approach, ComposeOptions, ExistingApplication, Toolchains};
 
-use super::needs::ApplicationInCluster;
+use super::pins::{self, PinSearch};
 use super::source::deploy_action;
-use super::{DeployArguments, find, needs, versions};
+use super::{DeployArguments, find, format_7, needs, versions};
 use crate::commands::definitions;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -39,12 +43,6 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
     }
 
     let name = arguments.name.as_ref();
-    // Only the newest rules refuse every broken file. `recognize_for_cluster` finds out which rules apply.
-    let retry_without_plan = |error: CommandError| {
-        let mut options = arguments.approach.options();
-        options.existing = None;
-        manifest::detect(action, directory, name, options).map_err(|_| error)
-    };
     let has_manifest = arguments.manifest.is_some() || manifest::may_be_ours(&directory.join(manifest::MANIFEST_FILE));
     match arguments.approach.chosen() {
         Some(Approach::Dockerfile) if has_manifest => {
@@ -54,7 +52,7 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         Some(_) if has_manifest => {
             Err(CommandError::usage(action, "--compose, --public and --translate are for projects without a manifest"))
         }
-        Some(_) => manifest::detect(action, directory, name, arguments.approach.options()).or_else(retry_without_plan),
+        Some(_) => manifest::detect(action, directory, name, arguments.approach.options()),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best.
             // `recognize_for_cluster` finds out.
@@ -75,60 +73,86 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
             let mut any_dockerfile = RecognitionOptions::new(Approach::Dockerfile);
             any_dockerfile.dockerfile = Some("");
 
-            detect(None)
-                .or_else(|_| detect(Some(&configured)))
+            detect(&ExistingApplication::default())
+.or_else(|_| detect(&configured))
                 .or_else(|_| manifest::detect(action, directory, name, any_dockerfile))
-                .or_else(|_| retry_without_plan(error))
+                .map_err(|_| error)
         }),
     }
 }
 
-/// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
+/// The manifest of a deployment for one cluster.
+pub(super) struct RecognizedProject {
+    pub(super) manifest: Manifest,
+    /// The plan of the application's last deployment; empty if the project has a manifest, or if that is not known.
+    pub(super) previous_plan: Vec<PlanItem>,
+}
+
+/// Everything but the files that a plan depends on.
+#[derive(Clone)]
+struct Planner<'a> {
+    action: &'a str,
+    name: Option<&'a ApplicationName>,
+    runtimes: &'a [RuntimeView],
+    toolchains: Option<Toolchains<'a>>,
+    approach: Approach,
+    flags: ApproachArguments,
+    existing: ExistingApplication,
+}
+
+impl Planner<'_> {
+    fn conclude(&self, directory: &Path) -> CommandResult<Manifest> {
+        let options = RecognitionOptions {
+            runtimes: self.runtimes,
+            toolchains: self.toolchains,
+            approach: self.approach,
+            existing: &self.existing,
+            compose: ComposeOptions { follows_settings: true, ..self.flags.options().compose },
+            ..self.flags.options()
+        };
+        manifest::detect(self.action, directory, self.name, options)
+    }
+}
+
+/// Recognizes a project without a manifest again, with the versions of languages that the cluster has, and with the
+/// pins of the running release.
 pub(super) async fn recognize_for_cluster(
     connection: &Connection,
     arguments: &DeployArguments,
     manifest: Manifest,
-) -> CommandResult<Manifest> {
+) -> CommandResult<RecognizedProject> {
+    let action = &*deploy_action(&arguments.directory);
     if !manifest.is_recognized() {
-        return Ok(manifest);
+        if arguments.replan {
+            return Err(CommandError::usage(action, "--replan is for projects without a manifest"));
+        }
+        return Ok(RecognizedProject { manifest, previous_plan: Vec::new() });
     }
 
-    let action = deploy_action(&arguments.directory);
-    let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
-    let before = find(connection, &manifest.checked.spec.application).await?;
+    let directory = &manifest.path;
     let name = &manifest.checked.spec.application;
-    let ApplicationInCluster { mut existing, is_planned } =
-        needs::fetch_existing(connection, before.as_ref(), &action).await?;
+    let (runtimes, before, is_format_7) = tokio::try_join!(
+        connection.get(&runtimes::LIST, (), action),
+        find(connection, name),
+        format_7::is_in_use(connection, action),
+    )?;
+    let before = before.as_ref();
 
-    let approach = arguments.approach.chosen().unwrap_or_else(|| approach_of(before.as_ref()));
-    if matches!(approach, Approach::Best | Approach::Dockerfile) {
-        existing.dockerfile = dockerfile_of(before.as_ref(), &manifest.path);
-    }
-    // After a failed first deployment, only the usual file has to compete with the project's other files again.
-    let approach = match existing.dockerfile.as_deref() {
-        None | Some("Dockerfile") => approach,
-        Some(_) => Approach::Dockerfile,
-    };
+    let mut existing = needs::fetch_existing(connection, before, action).await?;
+    existing.record = if is_format_7 { PlanRecord::Format7 } else { PlanRecord::Pins(Vec::new()) };
+    let approach = choose_approach(arguments.approach.chosen(), before, directory, &mut existing);
+    let toolchains = toolchains(&runtimes, before);
+    let flags = arguments.approach.clone();
+    let mut planner =
+        Planner { action, name: arguments.name.as_ref(), runtimes: &runtimes, toolchains, approach, flags, existing };
 
-    let toolchains = toolchains(&runtimes, before.as_ref());
-    let detect = |flags: &ApproachArguments, existing: &ExistingApplication, available: &[_]| {
-        let options = RecognitionOptions {
-            runtimes: &runtimes,
-            toolchains: toolchains.map(|toolchains| Toolchains { available, ..toolchains }),
-            approach,
-            existing: is_planned.then_some(existing),
-            compose: ComposeOptions { existing: Some(existing), follows_settings: true, ..flags.options().compose },
-            ..flags.options()
-        };
-        manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
-    };
-    let mut detected = match detect(&arguments.approach, &existing, &[]) {
+    let mut detected = match planner.conclude(directory) {
         Err(error) => {
-            existing.start_command = match &arguments.assume_command {
+            planner.existing.start_command = match &arguments.assume_command {
                 None if before.is_some() => start_command(connection, name).await,
                 assumed => assumed.clone(),
             };
-            detect(&arguments.approach, &existing, &[]).map_err(|_| error)?
+            planner.conclude(directory).map_err(|_| error)?
         }
         Ok(detected) => detected,
     };
@@ -136,14 +160,69 @@ pub(super) async fn recognize_for_cluster(
     let current = toolchains.map_or(&[][..], |toolchains| toolchains.current);
     let available = versions::look_up(connection, &detected.checked.spec, current).await;
     connection.progress.clear();
-    let chosen_flags = arguments.approach.ask(&detected.settings, &action)?;
+    let chosen_flags = arguments.approach.ask(&detected.settings, action)?;
     if chosen_flags.is_some() || !available.is_empty() {
-        let flags = chosen_flags.as_ref().unwrap_or(&arguments.approach);
-        detected = detect(flags, &existing, &available)?;
+        planner.flags = chosen_flags.unwrap_or(planner.flags);
+        planner.toolchains = toolchains.map(|toolchains| Toolchains { available: &available, ..toolchains });
+        detected = planner.conclude(directory)?;
+    }
+
+    let mut running = RunningPlan::default();
+    if is_format_7 {
+        if !arguments.replan {
+            format_7::check_unchanged(&planner.existing, &detected, action)?;
+        }
+    } else if let Some(before) = before {
+        running = connection.get(&plans::RUNNING, before.id, action).await?;
+        let search = PinSearch { connection, application: before.id, running: &running, action };
+        let pins = search.find(&detected, |source| as_running(&planner, before, source).conclude(source)).await?;
+        if arguments.replan {
+            detected.plan.extend(pins::describe_dropped(&pins));
+        } else if !pins.is_empty() {
+            detected = with_pins(planner, directory, &pins)?;
+        }
     }
 
     versions::name_installed(&mut detected.plan, &runtimes);
-    Ok(detected)
+    Ok(RecognizedProject { manifest: detected, previous_plan: running.items })
+}
+
+/// The way to build a project: as the flags say, or else as before. Tells `existing` which Dockerfile it was built from.
+fn choose_approach(
+    chosen: Option<Approach>,
+    before: Option<&ApplicationView>,
+    directory: &Path,
+    existing: &mut ExistingApplication,
+) -> Approach {
+    let approach = chosen.unwrap_or_else(|| approach_of(before));
+    let may_be_image = matches!(approach, Approach::Best | Approach::Dockerfile);
+    existing.dockerfile = if may_be_image { dockerfile_of(before, directory) } else { None };
+
+    // After a failed first deployment, only the usual file has to compete with the project's other files again.
+    match existing.dockerfile.as_deref() {
+        None | Some("Dockerfile") => approach,
+        Some(_) => Approach::Dockerfile,
+    }
+}
+
+/// The planner for the running source. It leaves out what the user has asked for since, which is not a change of rules.
+fn as_running<'a>(planner: &Planner<'a>, before: &'a ApplicationView, source: &Path) -> Planner<'a> {
+    let mut running = planner.clone();
+    running.existing.variables.remove(VERSIONS);
+    running.approach = choose_approach(None, Some(before), source, &mut running.existing);
+    running.flags.forget_dockerfile();
+    running
+}
+
+/// The manifest with the running values. Fails if one of them cannot stay.
+fn with_pins(mut planner: Planner<'_>, directory: &Path, pins: &[Pin]) -> CommandResult<Manifest> {
+    if pins.iter().any(Pin::needs_decision) {
+        return Err(pins::needs_decision(planner.action, pins));
+    }
+
+    planner.existing.record = PlanRecord::Pins(pins.to_vec());
+    // The same files have just given a valid manifest, so a fault means that the pins do not fit the new plan.
+    planner.conclude(directory).map_err(|_| pins::needs_decision(planner.action, pins))
 }
 
 /// The toolchains of an application; none if the cluster has no toolchains, or if the application has always used the

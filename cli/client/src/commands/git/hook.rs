@@ -60,11 +60,12 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
     let folder = serde_json::from_str(&variable(FOLDER_VARIABLE)?).map_err(|error| failed(action, &error))?;
     let folder = ProjectFolder { directory: push_option("dir="), manifest: push_option("manifest=") }.or(folder);
 
-    let deployment = Deployment {
+    let mut deployment = Deployment {
         // Of two simultaneous pushes, the second does not know about the first.
         base_commit: if is_replacing() { None } else { std::env::var(CURRENT_COMMIT_VARIABLE).ok() },
         ..Deployment::of_folder(&application, &mut source, &folder)?
     };
+    deployment.arguments.replan = push_option("replan").is_some_and(|rest| rest.is_empty());
     deployment.run(global).await
 }
 

@@ -104,6 +104,7 @@ pub fn spec_for_copy(state: &State, application: &Application, version: &Version
         // The rehearsal compares the pages itself, and needs no way back.
         skips_comparison: true,
         stops_previous_release: true,
+        is_observed: false,
         backs_up: false,
         standby: false,
         recipe: None,
