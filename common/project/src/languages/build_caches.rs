@@ -1,6 +1,4 @@
 //! The directories in which frameworks keep what they have compiled, for the next build and not for the release.
-//!
-//! Older nodes lack `restore_cache` and `save_cache`, so the commands also work without them.
 
 use common::launch::quoted;
 
@@ -61,7 +59,7 @@ pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], ad
 
     let inputs = input_arguments(source);
     for cache in caches {
-        draft.arrange(format!("restore_cache {cache}{inputs} 2> /dev/null || true"), &reason);
+        draft.arrange(format!("restore_cache {cache}{inputs}"), &reason);
     }
     if caches.contains(&NEXT) {
         // Pages would be rendered with the responses that an earlier build has fetched.
@@ -75,9 +73,5 @@ pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], ad
 
 /// The command that takes a cache or a `cached` directory out of the release.
 pub(crate) fn removal(source: &Source<'_>, directory: &str) -> String {
-    if source.follows(Rule::ReuseBuilds) {
-        format!("save_cache {directory} 2> /dev/null || rm -rf {directory}")
-    } else {
-        format!("rm -rf {directory}")
-    }
+    if source.follows(Rule::ReuseBuilds) { format!("save_cache {directory}") } else { format!("rm -rf {directory}") }
 }

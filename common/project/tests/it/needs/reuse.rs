@@ -16,7 +16,7 @@ fn next_gets_its_cache_without_the_responses_that_it_has_fetched() {
 fn site_keeps_its_packages_for_the_next_build() {
     let package = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "6"}}"#;
 
-    check(&[("package.json", package), ("index.html", "")], &["save_cache node_modules ", "!restore_cache"]);
+    check(&[("package.json", package), ("index.html", "")], &["save_cache node_modules", "!restore_cache"]);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn cache_of_a_bundler_depends_on_patches_and_on_the_list_of_browsers() {
 
     check(
         &[("package.json", package), (".browserslistrc", ""), ("patches/react.patch", "")],
-        &["restore_cache node_modules/.cache/babel-loader .browserslistrc patches/react.patch 2>"],
+        &["restore_cache node_modules/.cache/babel-loader .browserslistrc patches/react.patch"],
     );
 }
 
