@@ -33,8 +33,6 @@ pub use languages::version::toolchain::Toolchains;
 pub use languages::workspace::needs_workspace;
 pub use needs::{ExistingApplication, ExistingType, Needs};
 pub use plan::draft::write::without_suggestions;
-pub use plan::rules::Generation;
-use plan::rules::Rule;
 pub use route::{from_image, recognise};
 
 /// Files that make a directory an application.
@@ -68,8 +66,8 @@ pub struct Source<'a> {
     pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
     /// The choice of files to build from.
     pub approach: Approach,
-    /// The existing parts of the application; none if it runs without a plan.
-    pub existing: Option<&'a ExistingApplication>,
+    /// The existing parts of the application. The default stands for a new application.
+    pub existing: &'a ExistingApplication,
     /// The choices for a compose file.
     pub compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
@@ -122,7 +120,7 @@ impl Source<'_> {
 
     /// The types of the application's current release.
     fn running_types(&self) -> impl Iterator<Item = &ExistingType> {
-        self.compose.existing.into_iter().flat_map(|existing| existing.types.values())
+        self.existing.types.values()
     }
 
     /// True if `paths` has a file in a directory, which ends with a slash.
@@ -153,19 +151,9 @@ impl Source<'_> {
             || self.runtimes.iter().any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
     }
 
-    /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
-    fn is_recent_cluster(&self) -> bool {
-        self.runtimes.is_empty() || self.runtimes.iter().any(|runtime| runtime.plugin == IMAGE)
-    }
-
     /// True if a program with a fixed port gets its own network.
     fn may_fix_port(&self) -> bool {
         self.approach != Approach::Language && self.supports(Capability::Network)
-    }
-
-    /// True if the application's generation has a rule.
-    fn follows(&self, rule: Rule) -> bool {
-        self.existing.is_some_and(|existing| existing.generation.has(rule))
     }
 
     /// The text of a file that may be missing.
@@ -189,6 +177,8 @@ pub struct DetectedProject {
     pub settings: ComposeSettings,
     /// The variables that must be generated or asked for.
     pub needs: Needs,
+    /// True if the cluster should observe the application's start.
+    pub is_observed: bool,
 }
 
 impl DetectedProject {

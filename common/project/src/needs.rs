@@ -1,11 +1,9 @@
-//! Works out what a new application needs besides a command: databases, migrations, variables, secrets, kept files and
-//! a port.
+//! Works out what an application needs besides a command: databases, migrations, variables, secrets, kept files and a
+//! port.
 //!
 //! To read how, start with `add` below. `variables` finds what the code reads. `databases` takes the variables that
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
 //! variables. `workers` adds the background work of frameworks.
-//!
-//! Running applications must not change, so an application only gets a plan if its first deployment had one.
 
 pub(crate) mod background;
 mod code;
@@ -39,15 +37,12 @@ use crate::languages::python;
 use crate::needs::code::Code;
 use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program};
-use crate::plan::rules::{Generation, Rule};
 
 /// The parts of an application that its project need not provide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExistingApplication {
     /// The variables that users have set, for it or its workspace. Secrets are empty.
     pub variables: BTreeMap<String, String>,
-    /// The names of the variables in the manifest of its current release.
-    pub manifest_variables: BTreeSet<String>,
     /// The name of its first service of each plugin.
     pub services: BTreeMap<String, String>,
     /// The paths that the application keeps, once it has had a release. From then on, it gets no further databases.
@@ -62,8 +57,6 @@ pub struct ExistingApplication {
     pub start_command: Option<String>,
     /// The path of the Dockerfile that it was last built from, if the project still has that file.
     pub dockerfile: Option<String>,
-    /// The rules that it keeps.
-    pub generation: Generation,
     /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
 }
@@ -77,9 +70,7 @@ impl ExistingApplication {
                 && path.is_in_image() == guess.is_absolute()
                 && path.path().file_name() == guess.file_name()
         };
-        self.generation.has(Rule::CheckedPaths)
-            && kept.iter().all(|path| !guess.starts_with(path.path()))
-            && kept.iter().any(is_counterpart)
+        kept.iter().all(|path| !guess.starts_with(path.path())) && kept.iter().any(is_counterpart)
     }
 }
 
@@ -148,34 +139,26 @@ impl Survey<'_> {
 
 /// Adds the needs of a project whose processes are known.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let Some(existing) = source.existing else {
-        return;
-    };
-
-    for (name, value) in existing.generation.variables() {
-        draft.set(name, *value);
-    }
+    draft.is_observed = true;
     let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");
     draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
 
     let mut read_names = BTreeSet::new();
     if !draft.has_members {
-        read_names = add_from_code(source, existing, draft);
-        background::find(source, existing, draft);
+        read_names = add_from_code(source, draft);
+        background::find(source, draft);
     }
-    if source.follows(Rule::CheckedDatabases) {
-        drivers::add(source, existing, draft);
-        // Another member of a workspace may have the driver.
-        draft.needs.required.retain(|name, _| !existing.service_variables.contains(name));
-    }
-    examples::name_unused(source, existing, &read_names, draft);
+    drivers::add(source, draft);
+    // Another member of a workspace may have the driver.
+    draft.needs.required.retain(|name, _| !source.existing.service_variables.contains(name));
+    examples::name_unused(source, &read_names, draft);
 }
 
 /// Adds the needs of a project in a language whose code is searched. Returns the variables that the code reads.
-fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) -> BTreeSet<String> {
+fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
     // A site needs nothing, unless it declares variables for its build.
-    let has_schema = source.has(variables::SCHEMA) && source.follows(Rule::DeclaredVariables);
+    let has_schema = source.has(variables::SCHEMA);
     if draft.processes.iter().all(is_site) && !has_schema {
         return BTreeSet::new();
     }
@@ -185,7 +168,7 @@ fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mu
 
     let mut survey = Survey {
         source,
-        existing,
+        existing: source.existing,
         language,
         frameworks: frameworks::find(source, language, &packages),
         packages,

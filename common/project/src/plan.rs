@@ -1,4 +1,3 @@
-//! The plan for a project: its draft, and the rules that apply to it.
+//! The plan for a project.
 
 pub(crate) mod draft;
-pub(crate) mod rules;

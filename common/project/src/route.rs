@@ -9,9 +9,8 @@ use crate::languages::{
 };
 use crate::needs::{self, background, keep, slow_visitors};
 use crate::plan::draft::{self, Draft, check_names, cron};
-use crate::plan::rules::Rule;
 use crate::platforms::{app_json, apt, crontab, declarations, divio, dotcloud, procfile, thirty_loops, vercel};
-use crate::{Approach, DetectedProject, DetectionError, Source, application_directories};
+use crate::{Approach, DetectedProject, DetectionError, ExistingApplication, Source, application_directories};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -62,10 +61,9 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     let services = built_image::own_services(&source.building(file, None), &mut Draft::new(name));
     let is_declared = services.is_some() || source.dockerfile.is_some_and(|path| !path.is_empty());
     let is_guess = !is_declared && !best_dockerfiles.is_empty() && file != docker::FILE;
-    let stage = match services.and_then(|services| services.build(source)) {
+    let stage = match services.and_then(|services| services.build()) {
         Some(build) => build.stage.map(|stage| stage.to_lowercase()),
-        None if source.follows(Rule::ContainerFiles) => choice::production_stage(source, file),
-        None => None,
+        None => choice::production_stage(source, file),
     };
     let stage = declarations::fly::stage(source).or(stage);
     let stage = source.stage.or(stage.as_deref());
@@ -73,7 +71,6 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     let planned = best_draft(name, &source.building(file, stage));
     let mut draft = declarations::review::review(source, planned)?;
     if draft.is_image()
-        && source.follows(Rule::ContainerFiles)
         && let Some(reason) = draft.refusal.take()
     {
         return Err(DetectionError(reason));
@@ -86,9 +83,9 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
             "another platform's file names {declared}, so deployments without --dockerfile will build that file"
         ));
     }
-    // A whole compose file names its own Dockerfiles, and records no plan.
-    let builds_file = draft.is_image() && draft.env.contains_key(common::suggestions::PLAN);
-    if builds_file && is_guess && source.follows(Rule::ImagesWithCode) {
+    // A whole compose file names its own Dockerfiles.
+    let builds_file = draft.is_image() && !draft.is_whole_compose;
+    if builds_file && is_guess {
         draft.guess(file, "this is the Dockerfile for production");
     }
     if builds_file && best_dockerfiles.len() > 1 {
@@ -103,10 +100,10 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     }
 
     vercel::add(source, &mut draft);
-    cron::finalize(source, &mut draft);
+    cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
-    Ok(draft.finish(source.compose.existing))
+    Ok(draft.finish(source.existing))
 }
 
 /// The draft from the files that fit best, once the Dockerfile is chosen.
@@ -136,11 +133,7 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> 
     let may_use_containers = !has_platform_file && source.approach == Approach::Best;
     let has_language = LANGUAGES.iter().any(|add| add(source, &mut Draft::new(name)));
     let is_translated = native.as_ref().is_ok_and(|draft| draft.is_translated);
-    let prefers_dockerfile = || {
-        has_dockerfile
-            && source.follows(Rule::PreferDockerfile)
-            && compose::runs_published_image(&Draft::new(name).name, source)
-    };
+    let prefers_dockerfile = || has_dockerfile && compose::runs_published_image(&Draft::new(name).name, source);
     if may_use_containers
         && has_compose
         && !has_language
@@ -159,7 +152,7 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> 
         return native;
     }
     match native {
-        Ok(mut draft) if !built_image::is_preferred(source, &draft) => {
+        Ok(mut draft) if !built_image::is_preferred(source) => {
             built_image::explain_translation(source, &mut draft);
             Ok(draft)
         }
@@ -177,7 +170,7 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
     );
     process.keys.extend(port.map(|port| ("port", port.into())));
     draft.processes.push(process);
-    draft.finish(None)
+    draft.finish(&ExistingApplication::default())
 }
 
 /// Concludes how to run a project on the system of the nodes.
@@ -242,9 +235,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
         needs::add(source, &mut draft);
         crontab::name_unused(source, &mut draft);
     }
-    if let Some(existing) = source.existing {
-        draft.check_guessed_paths(existing);
-    }
+    draft.check_guessed_paths(source.existing);
     Ok(draft)
 }
 
@@ -261,7 +252,7 @@ fn name_ignored_configs(source: &Source<'_>, draft: &mut Draft) {
 /// The web process with the command that a user has set for the application, unless the source looks like the wrong
 /// directory.
 fn configured_process(source: &Source<'_>, is_recognised: bool) -> Option<draft::Process> {
-    let command = source.existing?.start_command.as_ref()?;
+    let command = source.existing.start_command.as_ref()?;
     let names_a_file = source.paths.iter().any(|path| command.contains(path.as_str()));
     let is_single_application = || is_recognised && application_directories(source).is_empty();
     if !names_a_file && !is_single_application() {
@@ -279,11 +270,7 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         LANGUAGES.iter().any(|add| add(source, &mut language_draft)) && !language_draft.has_no_processes()
     };
     // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
-    if source.follows(Rule::SkipUnfitDockerfile)
-        && source.has(docker::FILE)
-        && !docker::is_portable(source)
-        && has_own_server()
-    {
+    if source.has(docker::FILE) && !docker::is_portable(source) && has_own_server() {
         if !built_image::is_expected(source) {
             draft.notice(format!(
                 "{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it",

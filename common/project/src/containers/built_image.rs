@@ -15,7 +15,6 @@ use crate::containers::docker::{self, FILE, choice};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Keys, Program, WEB};
-use crate::plan::rules::Rule;
 use crate::platforms::{app_json, declarations};
 use crate::{Approach, Source, needs};
 
@@ -24,9 +23,7 @@ use crate::{Approach, Source, needs};
 pub(crate) fn draft(name: &str, source: &Source<'_>, kept_paths: &[(KeptPath, String)]) -> Draft {
     let mut draft = declared_draft(name, source);
     needs::add(source, &mut draft);
-    if source.follows(Rule::ImageVolumes) {
-        add_guessed_volumes(source, kept_paths, &mut draft);
-    }
+    add_guessed_volumes(source, kept_paths, &mut draft);
     add_volumes(&mut draft);
     draft
 }
@@ -35,9 +32,7 @@ pub(crate) fn draft(name: &str, source: &Source<'_>, kept_paths: &[(KeptPath, St
 pub(crate) fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
     let mut draft = declared_draft(name, source);
     // The same files may no longer give a volume that has data.
-    if source.follows(Rule::ImageVolumes) {
-        draft.disks.extend(source.existing.into_iter().flat_map(|existing| existing.volumes.iter().cloned()));
-    }
+    draft.disks.extend(source.existing.volumes.iter().cloned());
     add_volumes(&mut draft);
     draft
 }
@@ -48,7 +43,7 @@ fn declared_draft(name: &str, source: &Source<'_>) -> Draft {
     let services = own_services(source, &mut draft);
     let build = build_parameter(source, &file, services.as_ref());
     let image = Keys::from([("build", build)]);
-    draft.disks = dockerfile_volumes(source);
+    draft.disks = docker::volumes(&docker::built_text(source), None);
 
     if let Some(services) = &services {
         draft.explain(&file, "it builds the image".to_owned());
@@ -58,15 +53,13 @@ fn declared_draft(name: &str, source: &Source<'_>) -> Draft {
         compose::add_databases(source, &mut draft);
     }
 
-    if source.follows(Rule::PlatformFiles) {
-        declarations::add(source, &mut draft);
-        app_json::add(source, &mut draft);
-        let may_use_compose_volumes = draft.platform_file.is_none() || draft.disks.is_empty();
-        if services.is_none() && may_use_compose_volumes {
-            compose::add_volumes(source, &mut draft);
-        }
-        add_database_directories(source, &file, &mut draft);
+    declarations::add(source, &mut draft);
+    app_json::add(source, &mut draft);
+    let may_use_compose_volumes = draft.platform_file.is_none() || draft.disks.is_empty();
+    if services.is_none() && may_use_compose_volumes {
+        compose::add_volumes(source, &mut draft);
     }
+    add_database_directories(source, &file, &mut draft);
 
     draft
 }
@@ -75,7 +68,7 @@ fn declared_draft(name: &str, source: &Source<'_>) -> Draft {
 pub(crate) fn own_services(source: &Source<'_>, draft: &mut Draft) -> Option<OwnServices> {
     let mut probe = Draft::new(&draft.name);
     declarations::add(source, &mut probe);
-    if !source.follows(Rule::ContainerFiles) || probe.platform_file.is_some() {
+    if probe.platform_file.is_some() {
         return None;
     }
 
@@ -84,9 +77,8 @@ pub(crate) fn own_services(source: &Source<'_>, draft: &mut Draft) -> Option<Own
 
 /// The parameter `build`, without its defaults.
 fn build_parameter(source: &Source<'_>, file: &str, services: Option<&OwnServices>) -> Value {
-    let OwnBuild { mut context, arguments, .. } =
-        services.and_then(|services| services.build(source)).unwrap_or_default();
-    if context.is_empty() && source.follows(Rule::ContainerFiles) {
+    let OwnBuild { mut context, arguments, .. } = services.and_then(OwnServices::build).unwrap_or_default();
+    if context.is_empty() {
         choice::context(source, file).clone_into(&mut context);
     }
 
@@ -105,17 +97,10 @@ fn add_volumes(draft: &mut Draft) {
     volumes.sort();
     volumes.dedup();
 
-    // The cluster only searches the instances of a release that records its plan.
-    if volumes.is_empty() && draft.env.contains_key(common::suggestions::RULES) {
+    if volumes.is_empty() {
         return draft.notice(format!(
             "{FILE} has no VOLUME, so each deployment loses the files that the application writes, except for the \
              SQLite databases and keys that the cluster finds"
-        ));
-    }
-    if volumes.is_empty() {
-        let others = if draft.needs.image_databases.is_empty() { "" } else { "other " };
-        return draft.notice(format!(
-            "{FILE} has no VOLUME, so the {others}files that the application writes are lost at each deployment"
         ));
     }
 
@@ -152,10 +137,7 @@ fn add_database_directories(source: &Source<'_>, file: &str, draft: &mut Draft) 
 
 /// Adds the volumes of the running release, and volumes for kept paths if the project declares none.
 fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], draft: &mut Draft) {
-    let Some(existing) = source.existing else {
-        return;
-    };
-
+    let existing = source.existing;
     let has_declared = !draft.disks.is_empty();
     let kept_paths: Vec<_> = kept_paths.iter().filter(|(path, _)| !is_stored_elsewhere(source, path, draft)).collect();
     // A later version of the code may no longer produce the same guess.
@@ -218,8 +200,7 @@ fn uploads_to_volumes(source: &Source<'_>, place: &str, disks: &[String]) -> boo
 /// True if a database server replaces a path, or if a variable has its counterpart in a volume.
 fn is_stored_elsewhere(source: &Source<'_>, path: &KeptPath, draft: &Draft) -> bool {
     let is_sql = |plugin: &str| [POSTGRES, MYSQL].contains(&plugin);
-    let mut existing_plugins = source.existing.into_iter().flat_map(|existing| existing.services.keys());
-    let has_server = existing_plugins.any(|plugin| is_sql(plugin))
+    let has_server = source.existing.services.keys().any(|plugin| is_sql(plugin))
         || draft.databases.iter().any(|database| database.is_used && is_sql(database.plugin));
 
     let mut values_in_volumes = docker::environment(source);
@@ -260,16 +241,12 @@ fn has_code(source: &Source<'_>, directory: Option<&Path>) -> bool {
 
 /// True for a new application's `Dockerfile` for production. If it is not built, the plan says why.
 pub(crate) fn is_expected(source: &Source<'_>) -> bool {
-    source.approach == Approach::Best && source.follows(Rule::PreferDockerfile) && !docker::is_for_development(source)
+    source.approach == Approach::Best && !docker::is_for_development(source)
 }
 
-/// True if a new application is better off with its image than with this translation.
-pub(crate) fn is_preferred(source: &Source<'_>, translation: &Draft) -> bool {
-    let image_keeps_data = || translation.keep.is_empty() || !dockerfile_volumes(source).is_empty();
-    let is_better = source.follows(Rule::PreferDockerfile) || (!translation.is_translated && image_keeps_data());
-    let is_unfit = || source.follows(Rule::SkipUnfitDockerfile) && docker::is_for_development(source);
-
-    source.supports(Capability::Dockerfiles) && is_better && !is_unfit()
+/// True if a new application is better off with its image than with a translation.
+pub(crate) fn is_preferred(source: &Source<'_>) -> bool {
+    source.supports(Capability::Dockerfiles) && !docker::is_for_development(source)
 }
 
 /// Says why a new application's `Dockerfile` for production is not built.
@@ -281,8 +258,4 @@ pub(crate) fn explain_translation(source: &Source<'_>, draft: &mut Draft) {
             Capability::Dockerfiles.needs()
         ));
     }
-}
-
-fn dockerfile_volumes(source: &Source<'_>) -> Vec<String> {
-    docker::volumes(&docker::built_text(source), None)
 }

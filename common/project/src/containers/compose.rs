@@ -37,7 +37,6 @@ use crate::containers::docker::{DEFAULT_PORT, with_port};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Draft, PendingWorkers, Process, Program, WEB};
-use crate::plan::rules::Rule;
 
 pub use application::ComposeOptions;
 pub(crate) use application::draft;
@@ -115,8 +114,7 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     };
     add_images(source, &file, draft);
 
-    let parts =
-        if draft.is_image() && source.follows(Rule::ImageVolumes) { "databases and volumes" } else { "databases" };
+    let parts = if draft.is_image() { "databases and volumes" } else { "databases" };
     draft.notice(format!(
         "only the {parts} of {} are used: `pm deploy --compose` runs all of its services",
         file.name()
@@ -225,7 +223,7 @@ fn add_other_images(
             continue;
         };
 
-        if source.follows(Rule::ResolvedCompose) && is_copy_for_tests(file, service, others) {
+        if is_copy_for_tests(file, service, others) {
             draft.notice(format!("{reason}: `{name}` is for tests, and is left out"));
             continue;
         }

@@ -19,7 +19,6 @@ use crate::languages::version::significant_part;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Draft, Language, Process, Program};
-use crate::plan::rules::Rule;
 
 pub(crate) use command::with_port;
 use command::{PortCommand, TranslatedRun, shell, translate_run};
@@ -97,11 +96,6 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let reason = format!("{FILE}:{}", program.line);
     let fixed_port =
         if !has_port && source.may_fix_port() { port.and_then(|port| port.trim().parse::<u16>().ok()) } else { None };
-    if !has_port && fixed_port.is_none() && !source.follows(Rule::Needs) {
-        draft.notice(format!(
-            "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
-        ));
-    }
 
     let text = match layout.working_dir() {
         Some(location) => format!("cd {} && {}", quoted(&location), with_exec(&text)),
@@ -136,15 +130,13 @@ pub(crate) fn built_file(source: &Source<'_>) -> String {
 fn chosen_file(source: &Source<'_>) -> Option<String> {
     let flag = source.dockerfile.filter(|path| !path.is_empty());
     let named = flag.map(str::to_owned).or_else(|| declared_file(source));
-    let existing = source.existing.or(source.compose.existing);
-    named.or_else(|| existing?.dockerfile.clone())
+    named.or_else(|| source.existing.dockerfile.clone())
 }
 
 /// The Dockerfile that another platform's file names.
 pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
     let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
-    let mut files = vec!["fly.toml", "render.yaml", "railway.json", "railway.toml"];
-    files.retain(|file| *file != "railway.toml" || source.follows(Rule::WholeDeclarations));
+    let files = ["fly.toml", "render.yaml", "railway.json", "railway.toml"];
 
     files
         .iter()
@@ -152,7 +144,7 @@ pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
         // With another context, the Dockerfile belongs to a part of the project.
         .filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text))
         .find_map(|text| capture(key, &text).map(str::to_owned))
-        .filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
+        .filter(|path| source.has(path))
 }
 
 /// The text of the built file up to the end of the stage to build; empty if there is none.

@@ -2,10 +2,10 @@
 
 use common::launch::quoted;
 
+use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::pattern::pattern;
 use crate::plan::draft::Draft;
-use crate::{Rule, Source};
 
 /// The npm packages of frameworks, and their caches. Caches of downloaded content, such as Eleventy's, and caches that
 /// need the previous output, such as Gatsby's, would change the result.
@@ -49,9 +49,6 @@ fn input_arguments(source: &Source<'_>) -> String {
 pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], add_build: impl FnOnce(&mut Draft)) {
     let start = draft.prepare.len();
     add_build(draft);
-    if !source.follows(Rule::ReuseBuilds) {
-        return;
-    }
     let build = draft.prepare.split_off(start);
     let Some(reason) = build.first().map(|command| command.reason.clone()) else {
         return;
@@ -67,11 +64,11 @@ pub(crate) fn around(source: &Source<'_>, draft: &mut Draft, caches: &[&str], ad
     }
     draft.prepare.extend(build);
     for cache in caches {
-        draft.arrange(removal(source, cache), &reason);
+        draft.arrange(removal(cache), &reason);
     }
 }
 
 /// The command that takes a cache or a `cached` directory out of the release.
-pub(crate) fn removal(source: &Source<'_>, directory: &str) -> String {
-    if source.follows(Rule::ReuseBuilds) { format!("save_cache {directory}") } else { format!("rm -rf {directory}") }
+pub(crate) fn removal(directory: &str) -> String {
+    format!("save_cache {directory}")
 }

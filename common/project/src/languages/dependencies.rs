@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::Source;
 use crate::pattern::{capture, pattern};
-use crate::{Rule, Source};
 
 /// Files with Python's requirements, in the order in which they are preferred.
 const REQUIREMENTS_FILES: [&str; 5] = [
@@ -54,10 +54,7 @@ impl Dependencies {
     /// The packages of the requirements files, `pyproject.toml` and `Pipfile`. An extra, such as the `redis` of
     /// `celery[redis]`, counts as a package.
     pub(crate) fn python(source: &Source<'_>) -> Self {
-        Self::of_python(
-            source,
-            if source.follows(Rule::SkipOptionalPackages) { without_optional } else { str::to_owned },
-        )
+        Self::of_python(source, without_optional)
     }
 
     /// Python's packages for a build by the project's `Dockerfile`, which may install optional packages too.
@@ -90,10 +87,10 @@ impl Dependencies {
                 let extras = group(2);
                 let version = group(3);
                 dependencies.insert(name, &file, version);
-                if name.starts_with("psycopg2") && source.follows(Rule::PostgresClients) {
+                if name.starts_with("psycopg2") {
                     dependencies.insert("psycopg2", &file, "");
                 }
-                if name.eq_ignore_ascii_case("flask-redis") && source.follows(Rule::Workers) {
+                if name.eq_ignore_ascii_case("flask-redis") {
                     dependencies.insert("redis", &file, "");
                 }
                 for extra in extras.split(',') {

@@ -4,7 +4,7 @@ use crate::languages::frameworks::SECRET_LENGTH;
 use crate::languages::version::{declared, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::{Rule, Source, needs};
+use crate::{Source, needs};
 
 const MIX_FILE: &str = "mix.exs";
 
@@ -31,16 +31,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
 
     let task = if text.contains("{:phoenix,") {
-        if let Some(existing) = source.existing
-            && source.follows(Rule::FrameworkSettings)
-        {
-            needs::generate(existing, "SECRET_KEY_BASE", SECRET_LENGTH, MIX_FILE, draft);
-            draft.set("PHX_HOST", "${{app.hostname}}");
-        } else {
-            draft.notice(
-                "Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`",
-            );
-        }
+        needs::generate(source.existing, "SECRET_KEY_BASE", SECRET_LENGTH, MIX_FILE, draft);
+        draft.set("PHX_HOST", "${{app.hostname}}");
         "phx.server"
     } else {
         "run --no-halt"

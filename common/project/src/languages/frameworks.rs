@@ -6,9 +6,9 @@ mod table;
 
 use common::manifest::runtime;
 
+use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::pattern::compile;
-use crate::{Rule, Source};
 
 pub(crate) use table::ASGI;
 
@@ -71,8 +71,6 @@ enum Sign {
     Text(&'static str, &'static str),
     /// No file whose path and text match.
     NoText(&'static str, &'static str),
-    /// The application's generation has this rule.
-    Follows(Rule),
 }
 
 /// The result of a build.
@@ -136,10 +134,9 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
                 Sign::Package(names) => package_file = Some(&packages.get(names)?.file),
                 Sign::Path(path) => matched_file = matched_file.or(Some(path_with(path, None)?)),
                 Sign::Text(path, text) => matched_file = matched_file.or(Some(path_with(path, Some(text))?)),
-                Sign::Follows(rule) if !source.follows(*rule) => return None,
                 Sign::NoPath(path) if path_with(path, None).is_some() => return None,
                 Sign::NoText(path, text) if path_with(path, Some(text)).is_some() => return None,
-                Sign::Follows(_) | Sign::NoPath(_) | Sign::NoText(..) => {}
+                Sign::NoPath(_) | Sign::NoText(..) => {}
             }
         }
         let file = matched_file.or(package_file)?.clone();

@@ -2,10 +2,10 @@
 
 use common::manifest::runtime;
 
+use crate::Source;
 use crate::languages::node;
 use crate::languages::version::VersionSource;
 use crate::plan::draft::{Draft, Program};
-use crate::{Rule, Source};
 
 const MODULE_FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest version is used.
@@ -49,9 +49,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
     let range = facts.min_version.map(|oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), MODULE_FILE));
     draft.language = Some(VERSION_SOURCE.language(source, draft, range, facts.file));
-    if source.follows(Rule::Assets) {
-        node::add_assets(source, draft);
-    }
+    node::add_assets(source, draft);
 
     let build = match facts.file {
         MODULE_FILE => "GOBIN=\"$PWD/bin\" go install ./...",

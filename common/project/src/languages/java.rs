@@ -3,11 +3,11 @@
 use common::manifest::runtime;
 use common::toolchain::{Tool, range};
 
+use crate::Source;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::{VersionSource, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::{Rule, Source};
 
 const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::JAVA, files: &[".java-version"], numbers: 1 };
 const GRADLE_FILES: [&str; 2] = ["build.gradle", "build.gradle.kts"];
@@ -90,7 +90,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
     let top = GRADLE_FILES.into_iter().find(|file| source.has(file));
     let has_settings = source.has("settings.gradle") || source.has("settings.gradle.kts");
-    if !has_settings || !source.follows(Rule::Workspaces) || source.has("package.json") {
+    if !has_settings || source.has("package.json") {
         return top;
     }
 
@@ -118,7 +118,7 @@ fn gradle_commands(source: &Source<'_>, file: &str) -> JavaCommands {
     let (task, run) = if text.contains("springframework.boot") {
         // Spring's build creates a second archive that cannot be run.
         ("bootJar", archive)
-    } else if source.follows(Rule::Launchers) && pattern!(r"(?m)^\s*application *\{").is_match(&text) {
+    } else if pattern!(r"(?m)^\s*application *\{").is_match(&text) {
         // The archive of the `application` plugin has neither a main class nor the libraries.
         let script = format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)");
         ("installDist", script)

@@ -13,13 +13,13 @@ use serde_json::Value;
 
 pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
+use crate::Source;
 use crate::languages::dependencies::{Dependencies, keys};
 use crate::languages::frameworks::{self, Output, UsedFramework};
 use crate::languages::{build_caches, members};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 use crate::platforms::netlify;
-use crate::{Rule, Source};
 
 pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
@@ -61,7 +61,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
     if draft.needs_server() {
         let has_scripts = ["start", "build"].iter().all(|name| script(&package, name).is_some());
-        if source.follows(Rule::Workspaces) && source.has("nx.json") && !has_scripts {
+        if source.has("nx.json") && !has_scripts {
             draft.refuse(format!(
                 "nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as \
                  `nx build web` and the command that runs its result"
@@ -78,23 +78,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 pub(crate) fn add_runtime(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
     draft.language = Some(version::language(source, draft, package));
     draft.set("NODE_ENV", "production");
-    if source.follows(Rule::TolerantInstall) {
-        // npm's update notice would be the last output of every command that fails.
-        draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
-    }
+    // npm's update notice would be the last output of every command that fails.
+    draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     add_install(source, draft, package)
 }
 
 /// The frameworks that decide how a project is built and started.
 pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<UsedFramework> {
-    let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
-    // An application from before plans keeps its command, and its packages.
-    used.retain(|used| {
-        source.follows(Rule::Frameworks)
-            || ["Next.js", "Nuxt", "SvelteKit"].contains(&used.framework.name)
-            || matches!(used.framework.output, Some(Output::SinglePage(..) | Output::Pages(..)))
-    });
-    used
+    frameworks::find(source, runtime::NODE, &Dependencies::node(source))
 }
 
 /// The way in which a project serves requests.
@@ -139,17 +130,16 @@ fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[UsedFramewo
     let start = script(package, "start").unwrap_or_default().trim();
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
-    let is_replaced = source.follows(Rule::Frameworks)
-        && used.iter().filter_map(|used| used.framework.replaces).any(|replaced| start.starts_with(replaced));
+    let is_replaced =
+        used.iter().filter_map(|used| used.framework.replaces).any(|replaced| start.starts_with(replaced));
     // After a crash, nodemon waits for a file to change.
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start);
     let is_published = netlify::publish_dir(source).is_some();
-    let build_may_decide = source.follows(Rule::BuildResults) && script(package, "build").is_some() && !is_published;
+    let build_may_decide = script(package, "build").is_some() && !is_published;
 
     if compiles && is_for_production(&"start:prod") {
         Some(Start::Script("npm run start:prod".to_owned()))
     } else if let Some(path) = watched
-        && source.follows(Rule::Frameworks)
         && !is_replaced
     {
         Some(Start::Command(format!("node {path}"), FILE))
@@ -199,14 +189,14 @@ fn add_cleanup(
         commands.chain(draft.release_commands.iter().map(|command| command.text.as_str())).collect();
     if commands.is_empty() {
         if !draft.has_no_processes() {
-            draft.arrange(build_caches::removal(source, "node_modules"), FILE);
+            draft.arrange(build_caches::removal("node_modules"), FILE);
         }
         return;
     }
 
     // `pm run` needs the tools of these scripts too.
     let database_scripts = keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
-    let background_commands = background_commands(source, draft, package);
+    let background_commands = background_commands(draft, package);
     let further_commands = database_scripts.chain(background_commands.iter().map(String::as_str));
     let called_words = script_words(package, commands.into_iter().chain(further_commands).collect());
     let dev_packages = Vec::from_iter(keys(package, "devDependencies"));
@@ -227,11 +217,7 @@ fn add_cleanup(
 }
 
 /// The commands of the worker and the scheduler, whose types are added only when their broker is known.
-fn background_commands(source: &Source<'_>, draft: &Draft, package: &Value) -> Vec<String> {
-    if !source.follows(Rule::Workers) {
-        return Vec::new();
-    }
-
+fn background_commands(draft: &Draft, package: &Value) -> Vec<String> {
     [WORKER_SCRIPTS, SCHEDULER_SCRIPTS]
         .into_iter()
         .filter_map(|names| background_script(package, names))
@@ -298,7 +284,7 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
         });
     }
 
-    if source.follows(Rule::BuildResults) && netlify::publish_dir(source).is_none() {
+    if netlify::publish_dir(source).is_none() {
         result::check_site(root, draft);
     }
 
@@ -343,7 +329,7 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let has_build = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.
     let installs = script(&root, "postinstall").is_some() && root.get("dependencies").is_some();
-    if installs && !has_build && source.follows(Rule::Postinstall) {
+    if installs && !has_build {
         add_packages(source, draft);
     }
 
@@ -400,10 +386,7 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
     }
 
     let ignored = source.text(".gitignore").unwrap_or_default();
-    if source.follows(Rule::TolerantInstall)
-        && (source.has_entries)("node_modules")
-        && !ignored.contains("node_modules")
-    {
+    if (source.has_entries)("node_modules") && !ignored.contains("node_modules") {
         // The project's own node_modules may be for another system.
         draft.prepare("rm -rf node_modules", "node_modules");
     }
@@ -427,7 +410,6 @@ pub(crate) fn add_own_build(
     used: &[UsedFramework],
     manager: &PackageManager,
 ) {
-    let used = if source.follows(Rule::Frameworks) { used } else { &[] };
     for UsedFramework { framework, file } in used {
         match framework.setup.map(|setup| draft.with_package_manager(setup)) {
             // The plan shows the name of the framework's entry instead of this script.
@@ -439,8 +421,7 @@ pub(crate) fn add_own_build(
 
     // Programs that are told to read `.env` refuse to start without it.
     let scripts = package.get("scripts").map(Value::to_string).unwrap_or_default();
-    if source.follows(Rule::TolerantInstall) && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
-    {
+    if pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts) {
         draft.prepare("touch .env", FILE);
     }
 

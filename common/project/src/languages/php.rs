@@ -7,13 +7,13 @@ use common::manifest::runtime;
 use common::toolchain::Tool;
 use serde_json::Value;
 
+use crate::Source;
 use crate::languages::dependencies::{Dependencies, keys};
 use crate::languages::version::declared::Declared;
 use crate::languages::version::{DOCKERFILE, VersionSource, significant_part};
 use crate::languages::{frameworks, node};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Language, Program};
-use crate::{Rule, Source};
 
 const COMPOSER_FILE: &str = "composer.json";
 /// The usual directory of Composer's packages.
@@ -89,15 +89,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
 
     for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
-        if source.follows(Rule::Frameworks)
-            && let Some(setup) = used.framework.setup
-        {
+        if let Some(setup) = used.framework.setup {
             draft.prepare(setup, &used.file);
         }
     }
 
     // With committed packages, nodes need no Composer.
-    let vendor = vendor_directory(source, &composer);
+    let vendor = vendor_directory(&composer);
     let has_packages = composer.get("require").is_some() && has_committed_packages(source, vendor);
     if has_packages && vendor != VENDOR {
         // Such a project is distributed to people without Composer, so its lock file may not be installable.
@@ -115,7 +113,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = if source.has("composer.lock") {
             format!("cached vendor composer.lock {COMPOSER_FILE} -- {install}")
-        } else if source.follows(Rule::ReuseBuilds) && installs_only_into_vendor(&composer) {
+        } else if installs_only_into_vendor(&composer) {
             format!("cached vendor composer.lock {COMPOSER_FILE} --daily -- {install}")
         } else {
             install.to_owned()
@@ -144,13 +142,10 @@ fn installs_only_into_vendor(composer: &Value) -> bool {
 }
 
 /// The directory with Composer's packages.
-fn vendor_directory<'a>(source: &Source<'_>, composer: &'a Value) -> &'a str {
+fn vendor_directory(composer: &Value) -> &str {
     let configured = composer.pointer("/config/vendor-dir").and_then(Value::as_str);
     let inside_project = pattern!(r"^(?:\./)?([\w-]+(?:/[\w-]+)*)/?$");
-    match configured.and_then(|directory| capture(inside_project, directory)) {
-        Some(directory) if source.follows(Rule::PhpLayouts) => directory,
-        Some(_) | None => VENDOR,
-    }
+    configured.and_then(|directory| capture(inside_project, directory)).unwrap_or(VENDOR)
 }
 
 /// True if Composer's packages are deployed with the project.
@@ -187,7 +182,7 @@ fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'sta
 /// The range from `config.platform` on, if the project requires no version and no node has that major version. Projects
 /// name the oldest PHP that they support there.
 fn newer_than_platform(source: &Source<'_>, composer: &Value) -> Option<String> {
-    if !source.follows(Rule::PhpLayouts) || composer.pointer("/require/php").is_some() {
+    if composer.pointer("/require/php").is_some() {
         return None;
     }
 
@@ -217,7 +212,7 @@ fn choose_language(source: &Source<'_>, draft: &mut Draft, composer: &Value, rea
         // The series of the base image is not a requirement, so a later series of that major version will do.
         let tested = VERSION_SOURCE
             .tested_version(source)
-            .filter(|series| source.follows(Rule::PhpLayouts) && !is_available(&&(series.clone(), DOCKERFILE)))
+            .filter(|series| !is_available(&&(series.clone(), DOCKERFILE)))
             .map(|series| (format!("^{series}"), DOCKERFILE));
 
         let first = declared.iter().find(is_available);

@@ -11,7 +11,7 @@ use crate::languages::node;
 use crate::languages::version::VersionSource;
 use crate::pattern::pattern;
 use crate::plan::draft::{Command, Draft, Program};
-use crate::{Rule, Source, toml_text};
+use crate::{Source, toml_text};
 
 pub(crate) use server::flask_application;
 
@@ -56,7 +56,7 @@ struct Facts {
 fn detect(source: &Source<'_>) -> Option<Facts> {
     (is_project(source) && source.member.is_none()).then(|| Facts {
         packages: packages(source),
-        is_django: source.has("manage.py") && (!source.follows(Rule::Frameworks) || server::django(source).is_some()),
+        is_django: source.has("manage.py") && server::django(source).is_some(),
     })
 }
 
@@ -84,10 +84,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
 
-    if source.follows(Rule::Assets) {
-        node::add_assets(source, draft);
-        node::add_other_assets(source, draft);
-    }
+    node::add_assets(source, draft);
+    node::add_other_assets(source, draft);
     draft.build_as_declared();
     if facts.is_django && draft.needs_server() && draft.release_commands.is_empty() {
         let migrate = "python manage.py migrate --noinput";
@@ -109,9 +107,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
     let reason = packages(source).map_or("manage.py", |(file, _)| file);
     draft.language = Some(VERSION_SOURCE.language(source, draft, declared_version(source), reason));
-    if source.follows(Rule::FittedVersions) {
-        wheels::fit(source, &Dependencies::python(source), draft);
-    }
+    wheels::fit(source, &Dependencies::python(source), draft);
     draft.set("PYTHONUNBUFFERED", "1");
 }
 
@@ -121,17 +117,6 @@ fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
         draft.notice(format!(
             "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to \
              HTTPS, run `pm env set APP DYNO=web.1`"
-        ));
-    }
-
-    if let Some(path) = settings_with(source, "DB_HOST")
-        && !source.follows(Rule::Needs)
-        && settings_with(source, "DATABASE_URL").is_none()
-        && draft.databases.iter().all(|database| !database.env.contains_key("DB_HOST"))
-    {
-        draft.notice(format!(
-            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its \
-             service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
         ));
     }
 
@@ -167,13 +152,9 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
 
     match requirements_file(source) {
         // uv would download the exact version in `.python-version`.
-        _ if source.has("uv.lock") && source.follows(Rule::TolerantInstall) => {
-            first_listed.map(|(file, install)| (file, format!("{install} --python .venv")))
-        }
+        _ if source.has("uv.lock") => first_listed.map(|(file, install)| (file, format!("{install} --python .venv"))),
         _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => Some((PDM.0, PDM.1.to_owned())),
-        _ if is_locked || !source.follows(Rule::TolerantInstall) => {
-            first_listed.map(|(file, install)| (file, install.to_owned()))
-        }
+        _ if is_locked => first_listed.map(|(file, install)| (file, install.to_owned())),
         Some(file) => {
             let limits = wheels::constraints(source, file);
             Some((file, format!(".venv/bin/pip install -r {file}{limits}")))
@@ -190,17 +171,15 @@ fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     let text = source.text(file).unwrap_or_default();
     let is_package = ["pyproject.toml", "setup.py"].contains(&file)
         || text.lines().map(str::trim_start).any(|line| line.starts_with("-e") || line.starts_with('.'));
-    let reuses_builds = source.follows(Rule::ReuseBuilds);
     let only_lists_packages =
         commands.contains(UV_INSTALL) && !pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(&text);
-    let is_reusable = !is_package || (reuses_builds && only_lists_packages);
-    if !is_reusable {
+    if is_package && !only_lists_packages {
         return commands.to_owned();
     }
 
     let files = included(source, file);
     let mut inputs: Vec<String> = files.iter().map(|file| quoted(file)).collect();
-    if reuses_builds && !files.iter().all(|file| pins_versions(source, file)) {
+    if !files.iter().all(|file| pins_versions(source, file)) {
         inputs.push("--daily".to_owned());
     }
     format!("cached .venv {} -- bash -c '{commands}'", inputs.join(" "))
@@ -252,14 +231,6 @@ pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 }
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
-    if source.follows(Rule::TolerantInstall) {
-        let is_installed =
-            |dependency: &Dependency| dependency.file != "pyproject.toml" && dependency.file != "Pipfile";
-        return Dependencies::python(source).get(name).is_some_and(is_installed);
-    }
-
-    INSTALL_COMMANDS
-        .iter()
-        .filter_map(|(file, _)| source.text(file))
-        .any(|text| text.to_ascii_lowercase().contains(name))
+    let is_installed = |dependency: &Dependency| dependency.file != "pyproject.toml" && dependency.file != "Pipfile";
+    Dependencies::python(source).get(name).is_some_and(is_installed)
 }

@@ -2,12 +2,12 @@
 
 use common::manifest::runtime;
 
+use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::version::VersionSource;
 use crate::languages::{build_caches, frameworks, node};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::{Rule, Source};
 
 const GEMFILE: &str = "Gemfile";
 const LOCK_FILE: &str = "Gemfile.lock";
@@ -88,7 +88,7 @@ fn install_command(source: &Source<'_>, facts: &Facts) -> &'static str {
 
     if facts.is_locked {
         "cached vendor/bundle Gemfile.lock Gemfile -- bundle install"
-    } else if source.follows(Rule::ReuseBuilds) && !reads_other_files.is_match(&gemfile) {
+    } else if !reads_other_files.is_match(&gemfile) {
         "cached vendor/bundle Gemfile.lock Gemfile --daily -- bundle install"
     } else {
         "bundle install"
@@ -115,9 +115,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         node::add_assets(source, draft);
     }
     if facts.has_rails_assets {
-        if source.follows(Rule::RailsPackages) {
-            node::add_imported_packages(source, draft);
-        }
+        node::add_imported_packages(source, draft);
 
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
         let cache = build_caches::of_rails(source);

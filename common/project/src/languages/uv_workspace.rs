@@ -8,7 +8,7 @@ use crate::languages::members::{self, Patterns, within};
 use crate::languages::python::{self, UV_SYNC, server};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Process, Program, label};
-use crate::{Rule, Source, needs};
+use crate::{Source, needs};
 
 const PYPROJECT_FILE: &str = "pyproject.toml";
 
@@ -16,8 +16,7 @@ const PYPROJECT_FILE: &str = "pyproject.toml";
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     // `uv init` leaves a `main.py` at the top, which needs no server's package.
     let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
-    let is_detected = draft.has_no_processes() && source.follows(Rule::Workspaces);
-    if source.member.is_none() && !is_detected {
+    if source.member.is_none() && !draft.has_no_processes() {
         return false;
     }
     let Some(workspace) = Workspace::find(source) else {

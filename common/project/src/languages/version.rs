@@ -18,7 +18,6 @@ use self::declared::Declared;
 use crate::Source;
 use crate::pattern::{capture, compile};
 use crate::plan::draft::{Draft, Language};
-use crate::plan::rules::Rule;
 
 /// The file whose base image has the version that a project was tested with.
 pub(crate) const DOCKERFILE: &str = "Dockerfile";
@@ -82,7 +81,6 @@ impl VersionSource {
         declared: Option<Declared<'_>>,
         reason: &str,
     ) -> Option<Language> {
-        declared::warn_if_ignored(source, self.name(), self.files, draft);
         let declared = declared.or_else(|| Some((self.tested_version(source)?, DOCKERFILE)));
         // The runtime's own version only counts if the toolchain cannot be fetched.
         let fallback = declared.as_ref().and_then(|(requested, _)| self.best_match(requested, &self.offered(source)));
@@ -91,11 +89,8 @@ impl VersionSource {
             .then(|| Language::new(self.plugin, version, reason))
     }
 
-    /// The version of the base image with which a new application was tested.
+    /// The version of the base image with which the project was tested.
     pub(crate) fn tested_version(&self, source: &Source<'_>) -> Option<String> {
-        if !source.follows(Rule::FittedVersions) {
-            return None;
-        }
         let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{}:([\d.]+)", self.name()));
         let text = source.text(DOCKERFILE)?;
         significant_part(capture(&base, &text)?, self.numbers)
@@ -123,7 +118,6 @@ impl VersionSource {
         candidates: Vec<Declared<'_>>,
         reason: &str,
     ) -> Language {
-        declared::warn_if_ignored(source, self.name(), self.files, draft);
         if !source.runtimes.is_empty() {
             return self.choose_offered(source, draft, &candidates, reason);
         }

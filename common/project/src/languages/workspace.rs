@@ -14,7 +14,7 @@ use crate::languages::node::{
 use crate::languages::uv_workspace;
 use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program, label};
-use crate::{Rule, Source, needs};
+use crate::{Source, needs};
 
 const PNPM_WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
 
@@ -30,8 +30,7 @@ type Members = BTreeMap<String, Member>;
 /// Adds a workspace that has applications; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = parse(source.text(FILE));
-    let is_detected =
-        || source.follows(Rule::Workspaces) && draft.has_no_processes() && !is_application_itself(source, &package);
+    let is_detected = || draft.has_no_processes() && !is_application_itself(source, &package);
     if source.member.is_none() && !is_detected() {
         return false;
     }

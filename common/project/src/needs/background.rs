@@ -4,11 +4,10 @@
 //! settings. A wrong guess only makes a rollback slower, so a library in the list of packages is evidence enough.
 
 use super::code::File;
-use super::{ExistingApplication, language};
+use super::language;
 use crate::Source;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{BackgroundWork, Draft, Process, Program};
-use crate::plan::rules::Rule;
 
 /// Packages that run their tasks inside the web server.
 const EMBEDDED: [&str; 3] = ["@nestjs/schedule", "flask-apscheduler", "sucker-punch"];
@@ -36,12 +35,8 @@ const GOOD_JOB_FILES: [&str; 3] =
 const GOOD_JOB_VARIABLE: &str = "GOOD_JOB_EXECUTION_MODE";
 
 /// Records in each process what it probably runs in the background.
-pub(super) fn find(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) {
-    if !source.follows(Rule::BackgroundWork) {
-        return;
-    }
-
-    let work = rails_queue_in_server(source, existing, draft)
+pub(super) fn find(source: &Source<'_>, draft: &mut Draft) {
+    let work = rails_queue_in_server(source, draft)
         .or_else(|| in_packages(source, draft))
         .or_else(|| in_go_modules(source, draft));
 
@@ -51,16 +46,12 @@ pub(super) fn find(source: &Source<'_>, existing: &ExistingApplication, draft: &
 }
 
 /// Solid Queue or `GoodJob`, if it is set up to run inside the web server.
-pub(super) fn rails_queue_in_server(
-    source: &Source<'_>,
-    existing: &ExistingApplication,
-    draft: &Draft,
-) -> Option<BackgroundWork> {
+pub(super) fn rails_queue_in_server(source: &Source<'_>, draft: &Draft) -> Option<BackgroundWork> {
     // A user's settings override the manifest.
     let variable = |name: &str| {
         let of_server =
             || draft.processes.iter().filter(|process| is_server(process)).find_map(|web| web.env.get(name));
-        existing.variables.get(name).or_else(of_server).or_else(|| draft.env.get(name)).cloned()
+        source.existing.variables.get(name).or_else(of_server).or_else(|| draft.env.get(name)).cloned()
     };
     solid_queue(source, &variable).or_else(|| good_job(source, variable(GOOD_JOB_VARIABLE).as_deref()))
 }

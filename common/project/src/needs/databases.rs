@@ -17,7 +17,6 @@ use super::{Storage, Survey, environments};
 use crate::pattern::{compile, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
-use crate::plan::rules::Rule;
 
 /// A kind of database, and the signs of it in a project.
 struct Product {
@@ -96,7 +95,7 @@ pub(super) fn add(
         let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
         let has_service = survey.existing.services.contains_key(product.plugin);
         let is_declared = draft.databases.iter().any(|database| database.plugin == product.plugin && database.is_used);
-        let needs_check = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
+        let needs_check = !has_service && !is_declared;
 
         let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             Some("no variable is known to lead to it".to_owned())
@@ -154,14 +153,6 @@ fn is_taken(survey: &Survey<'_>, name: &str, variables: &Variables, draft: &mut 
     };
 
     let is_web = name.contains("_UR") && assignments.any(is_default);
-    if is_web && !survey.source.follows(Rule::KeepWebAddresses) {
-        draft.warn(format!(
-            "{name} is for a web address, but may get the URL and the password of the database: \
-             check it with `pm env get APP {name}`"
-        ));
-        return false;
-    }
-
     let is_set_by_compose = draft.variables_without_value.is_some() && draft.env.contains_key(name);
     is_web || is_set_by_compose
 }
@@ -254,8 +245,7 @@ fn sql_product(
 /// none.
 fn add_implicit(survey: &Survey<'_>, django: Option<&Settings>, env: &mut BTreeMap<String, String>) -> bool {
     // The name PGHOST can be in a table, where it is not recognized as a variable.
-    let names_host = survey.source.follows(Rule::PostgresClients)
-        && !survey.packages.has(SQL_PRODUCTS[1].drivers)
+    let names_host = !survey.packages.has(SQL_PRODUCTS[1].drivers)
         && !survey.existing.variables.contains_key("PGHOST")
         && survey.code.0.iter().any(|file| file.text.contains("PGHOST"));
     let bare_client = pattern!(r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)");

@@ -16,7 +16,6 @@ use crate::languages::python::server::managed_wsgi;
 use crate::needs::code::{Code, File, Match, expression};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft};
-use crate::plan::rules::Rule;
 
 const SETTINGS_VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER_SOURCE: &str = include_str!("django.py");
@@ -182,28 +181,18 @@ impl Settings {
             .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
-        if survey.source.follows(Rule::FrameworkSettings) {
-            text.extend([MISSING_KEY, PATH_OBJECTS]);
-            if self.files.find(pattern!("SECRET_KEY")).is_none() {
-                generate(survey.existing, "SECRET_KEY", SECRET_LENGTH, &file.path, draft);
-            }
+        text.extend([MISSING_KEY, PATH_OBJECTS]);
+        if self.files.find(pattern!("SECRET_KEY")).is_none() {
+            generate(survey.existing, "SECRET_KEY", SECRET_LENGTH, &file.path, draft);
         }
 
-        if survey.source.follows(Rule::ViteManifests) && self.files.find(pattern!("DJANGO_VITE")).is_some() {
+        if self.files.find(pattern!("DJANGO_VITE")).is_some() {
             text.push_str(VITE_MANIFEST);
         }
 
         if let Some(place) = self.computed_static_url() {
-            if survey.source.follows(Rule::BuiltDjangoSettings) {
-                text.push_str(COMPUTED_URL);
-                let conclusion = "STATIC_URL is computed, so Django serves the static files";
-                draft.explain(&place, conclusion.to_owned());
-            } else {
-                draft.warn(format!(
-                    "{place} computes STATIC_URL, so pages may lack style sheets: \
-                     write a fixed path there, such as `\"/static/\"`"
-                ));
-            }
+            text.push_str(COMPUTED_URL);
+            draft.explain(&place, "STATIC_URL is computed, so Django serves the static files".to_owned());
         }
 
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
@@ -228,9 +217,7 @@ impl Settings {
             let collect = Command::new(format!("python {} collectstatic --noinput", quoted(&self.manage)), &file.path);
             draft.prepare.insert(position.unwrap_or(draft.prepare.len()), collect);
             // A part of an expression may be another path, whose pages the node would hide.
-            let is_computed =
-                || survey.source.follows(Rule::BuiltDjangoSettings) && self.computed_static_url().is_some();
-            let is_left_to_django = self.has_own_file_server() || is_computed();
+            let is_left_to_django = self.has_own_file_server() || self.computed_static_url().is_some();
             if !is_left_to_django && let Some(prefix) = self.prefix("STATIC_URL") {
                 served.insert(prefix, STATIC_ROOT.into());
             }
@@ -245,7 +232,6 @@ impl Settings {
         let web = draft.processes.iter_mut().find(|process| !process.is_worker);
         if let Some(web) = web
             && !served.is_empty()
-            && survey.source.is_recent_cluster()
         {
             web.keys.insert("static", Value::Object(served));
         }
@@ -308,7 +294,7 @@ fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<Strin
     let is_complete = |module: &String| load(survey, top, module).find(pattern!(r"\bDATABASES\b")).is_some();
     // An image chooses its settings itself. If each installation writes that module, the shared module has the
     // variables.
-    let reads_base = draft.is_image() && survey.source.follows(Rule::SharedSettings);
+    let reads_base = draft.is_image();
     let lacks_default = file_of(survey, top, &default).is_none();
 
     production_modules

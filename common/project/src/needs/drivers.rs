@@ -3,7 +3,6 @@
 
 use common::manifest::service::{MYSQL, POSTGRES};
 
-use super::ExistingApplication;
 use super::databases::connection::report;
 use crate::Source;
 use crate::pattern::{compile, pattern};
@@ -35,10 +34,10 @@ const DRIVERS: [(&str, &str); 2] = [
     ),
 ];
 
-pub(super) fn add(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) {
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let is_sql = |plugin: &str| [POSTGRES, MYSQL].contains(&plugin);
     let is_elsewhere =
-        ["DATABASE_URL", "SPRING_DATASOURCE_URL"].iter().any(|name| existing.variables.contains_key(*name));
+        ["DATABASE_URL", "SPRING_DATASOURCE_URL"].iter().any(|name| source.existing.variables.contains_key(*name));
     if is_elsewhere || source.has("artisan") {
         return;
     }
@@ -75,7 +74,7 @@ pub(super) fn add(source: &Source<'_>, existing: &ExistingApplication, draft: &m
         database.is_used = plugin == POSTGRES && !text.contains("sqlite") && reads_url(source);
     }
 
-    if existing.services.keys().any(|plugin| is_sql(plugin)) {
+    if source.existing.services.keys().any(|plugin| is_sql(plugin)) {
         return;
     }
     match draft.databases.iter_mut().find(|other| is_sql(other.plugin)) {

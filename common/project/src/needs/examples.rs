@@ -17,12 +17,7 @@ use crate::plan::draft::Draft;
 const NAMED_MAX: usize = 60;
 
 /// Adds a notice for each example. `read_names` are the variables that the code is known to read.
-pub(super) fn name_unused(
-    source: &Source<'_>,
-    existing: &ExistingApplication,
-    read_names: &BTreeSet<String>,
-    draft: &mut Draft,
-) {
+pub(super) fn name_unused(source: &Source<'_>, read_names: &BTreeSet<String>, draft: &mut Draft) {
     for file in examples(source) {
         // The draft of the whole workspace names these variables, once.
         if draft.inherits_example && file == EXAMPLE_FILE {
@@ -31,7 +26,7 @@ pub(super) fn name_unused(
 
         let mut names = BTreeSet::from_iter(read_file(source, file).into_iter().map(|variable| variable.name));
         names.retain(|name| {
-            variable_name(name).is_ok() && !read_names.contains(name) && !is_provided(name, existing, draft)
+            variable_name(name).is_ok() && !read_names.contains(name) && !is_provided(name, source.existing, draft)
         });
         let Some(first) = names.first() else {
             continue;

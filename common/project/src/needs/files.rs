@@ -8,7 +8,6 @@ use crate::needs::code::{File, Match, expression};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
-use crate::plan::rules::Rule;
 use common::application::keep::KeptPath;
 
 /// The most places with the path of a database that are followed.
@@ -78,7 +77,7 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
     let has = |packages| survey.packages.has(packages);
     let named = variables.iter().filter(|(name, _)| names.is_match(name));
     let has_default = |(_, variable): (_, &Variable)| variable.default.as_deref().is_some_and(is_database);
-    if survey.source.follows(Rule::CheckedPaths) && named.clone().any(has_default) {
+    if named.clone().any(has_default) {
         return;
     }
 
@@ -112,14 +111,14 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         .filter(|mention| {
             !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db").is_match(mention.line())
         })
-        .filter(|mention| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(mention)));
+        .filter(|mention| !has_unknown_base(mention));
 
     let mut paths: Vec<(String, String)> = Vec::new();
     for mention in in_code.take(DATABASES_MAX) {
         // `tempfile.gettempdir()` or `os.tmpdir()`, or a variable that is named after it.
         let line = mention.line().to_lowercase().replace('_', "");
         let uses = |name| line.contains(name) && mention.file.text.contains(&format!("{name}()"));
-        if (uses("tempdir") || uses("tmpdir")) && survey.source.follows(Rule::TemporaryDatabases) {
+        if uses("tempdir") || uses("tmpdir") {
             draft.warn(format!(
                 "{} puts a database in the temporary directory, where each restart loses it: \
                  unless a setting already moves it, give it a path in the project",
@@ -131,11 +130,10 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         // The directory in `join(settings["library"], "books.db")` is only known at run time.
         let text = mention.group(0).replace('"', "'").replace(".get(", "[");
         let is_key = |name: &str| text.replace(')', "]").contains(&format!("['{name}']"));
-        let skips_keys = survey.source.follows(Rule::SkipDictionaryKeys);
         let path = survey.code.path(mention.file, mention.group(0));
         let named = path
             .into_iter()
-            .filter(|path| !(skips_keys && path.split('/').any(is_key)))
+            .filter(|path| !path.split('/').any(is_key))
             .flat_map(|path| candidates(survey, path, mention.group(0)));
 
         // A developer's own file shows where the code puts it.

@@ -10,7 +10,6 @@ use crate::languages::frameworks::Migration;
 use crate::languages::node;
 use crate::pattern::{capture, compile, pattern};
 use crate::plan::draft::{Command, Draft, Program};
-use crate::plan::rules::Rule;
 
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
@@ -42,9 +41,7 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     let tool = survey.frameworks.iter().find_map(|used| Some((used, used.framework.migration?)));
     let migration_command = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.equivalent_pattern));
     let own_script = compile(OWN_SCRIPT);
-    let accepts_own_script = survey.source.follows(Rule::OwnStart);
-    let migrates =
-        |text: &String| migration_command.is_match(text) || (accepts_own_script && own_script.is_match(text));
+    let migrates = |text: &String| migration_command.is_match(text) || own_script.is_match(text);
     if start_commands(survey, &package, draft).iter().any(migrates) {
         return;
     }

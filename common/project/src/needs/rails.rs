@@ -4,7 +4,6 @@ use super::{Storage, Survey};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
-use crate::plan::rules::Rule;
 
 const DATABASE_FILE: &str = "config/database.yml";
 const MASTER_KEY: &str = "RAILS_MASTER_KEY";
@@ -16,7 +15,7 @@ const CREDENTIALS: [(&str, &str); 2] = [
 
 /// Asks for the key of the credentials if Rails cannot start without it, and otherwise names it.
 pub(super) fn add_master_key(survey: &Survey<'_>, draft: &mut Draft) {
-    if !survey.source.follows(Rule::Workers) || survey.existing.variables.contains_key(MASTER_KEY) {
+    if survey.existing.variables.contains_key(MASTER_KEY) {
         return;
     }
     let Some((file, key_file)) = CREDENTIALS.into_iter().find(|(file, _)| survey.source.has(file)) else {
@@ -47,10 +46,7 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
     let Storage::Service(plugin) = storage else {
         return;
     };
-    if !survey.source.follows(Rule::FrameworkSettings)
-        || survey.uses("Rails").is_none()
-        || survey.existing.kept.is_some()
-    {
+    if survey.uses("Rails").is_none() || survey.existing.kept.is_some() {
         return;
     }
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use common::manifest::overrides::BUFFER_UPLOADS_KEY;
-use common::suggestions::PLAN;
 use serde_json::Value;
 
 use crate::Source;
@@ -14,18 +13,16 @@ use crate::containers::docker;
 use crate::languages::python::server::{GUNICORN_THREADS, threads_option};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Keys, Program};
-use crate::plan::rules::Rule;
 
 /// The most scripts that are read for one command. A container has an entry point and perhaps a start script.
 const SCRIPTS_MAX: usize = 4;
 
 /// Turns `buffer_uploads` on for the types that need it, and explains the threads that Gunicorn gets.
 pub(crate) fn conclude(source: &Source<'_>, draft: &mut Draft) {
-    // Without a recorded plan, the second deployment would not know the rules of the first.
-    if !source.follows(Rule::SlowVisitors) || !draft.env.contains_key(PLAN) {
+    // The services of a whole compose file run as that file declares them.
+    if draft.is_whole_compose {
         return;
     }
-    let can_buffer = source.existing.is_some();
 
     let mut conclusions = Vec::new();
     for process in draft.processes.iter_mut().filter(|process| !process.is_worker) {
@@ -38,7 +35,7 @@ pub(crate) fn conclude(source: &Source<'_>, draft: &mut Draft) {
             conclusions.push((process.reason.clone(), text));
         }
 
-        if can_buffer && let Some(server) = blocking_server(source, &process.program) {
+        if let Some(server) = blocking_server(source, &process.program) {
             let text = format!("the router buffers uploads for `{name}`, because {server} needs a worker for each");
             conclusions.push((process.reason.clone(), text));
             process.keys.insert(BUFFER_UPLOADS_KEY, true.into());

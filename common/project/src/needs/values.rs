@@ -12,7 +12,6 @@ use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::cron::VERCEL_SECRET;
-use crate::plan::rules::Rule;
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
@@ -32,13 +31,12 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
     };
 
     for (name, variable) in variables.iter().filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name)) {
-        let has_address = survey.source.follows(Rule::OwnAddresses)
-            && matches!(draft.env.get(name), Some(value) if value.starts_with("${{app."));
+        let has_address = matches!(draft.env.get(name), Some(value) if value.starts_with("${{app."));
         if has_address || draft.databases.iter().any(|database| database.env.contains_key(name)) {
             continue;
         }
 
-        let is_generated = survey.source.follows(Rule::DeclaredVariables) && draft.needs.generated.contains_key(name);
+        let is_generated = draft.needs.generated.contains_key(name);
         let lacks_default = variable.default.is_none() && !variable.line.is_empty();
         // The first two cases replace the values of a Dockerfile or a compose file, which are for a developer's
         // machine.
@@ -50,7 +48,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         } else if draft.has_variable(name) || is_generated {
             continue;
         } else if let Some(value) = from_example(name, variable)
-            && !is_optional_local_address(survey, variable, value)
+            && !is_optional_local_address(variable, value)
         {
             copied.push(name.as_str());
             draft.replace(name, value);
@@ -150,7 +148,7 @@ fn is_own_secret(name: &str, variable: &Variable) -> bool {
 
 /// True for the token that the crons of `vercel.json` send to the application.
 fn is_secret_of_crons(survey: &Survey<'_>, name: &str) -> bool {
-    name == VERCEL_SECRET && survey.source.has("vercel.json") && survey.source.follows(Rule::Workers)
+    name == VERCEL_SECRET && survey.source.has("vercel.json")
 }
 
 /// The value of a variable that differs between a developer's machine and production.
@@ -167,14 +165,13 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
 
     if pattern!(r"(^|_)(ALLOWED|TRUSTED)_HOSTS?$").is_match(name)
         || is_hostname_of_rails(survey, name, variable)
-        || is_own_domain(survey, name, variable)
+        || is_own_domain(name, variable)
     {
         Some(listed("${{app.hostname}}"))
-    } else if name == "URL_HOST" && survey.source.follows(Rule::OwnAddresses) {
+    } else if name == "URL_HOST" {
         capture(local_url, sample).map(|path| format!("{URL}{path}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name) {
-        let needs_origin =
-            name.contains("CORS") && variable.is_required && survey.source.follows(Rule::ValuesFromUsage);
+        let needs_origin = name.contains("CORS") && variable.is_required;
         let has_vague_name = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name) && !needs_origin;
         let has_remote_default = variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF");
         let is_vague = has_vague_name || has_remote_default;
@@ -184,16 +181,14 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         let is_builtin =
             variable.line.contains("import.meta.env.BASE_URL") || (name == "ORIGIN" && variable.line.is_empty());
         // With an empty default, the variable is the path below which the application is served.
-        let is_prefix = is_vague
-            && survey.source.follows(Rule::ValuesFromUsage)
-            && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
+        let is_prefix = is_vague && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
         (!is_builtin && !is_prefix).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
     } else if pattern!(r"^((APP|SERVER|HTTP|FLASK|FLASK_RUN)_)?HOST$").is_match(name) {
         ["localhost", "127.0.0.1"].contains(&sample).then(|| "0.0.0.0".to_owned())
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?DEBUG(_MODE|_VALUE)?$").is_match(name)
         && survey.language != runtime::NODE
     {
-        debug_value(survey, variable)
+        debug_value(variable)
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?(ENV|ENVIRONMENT)$|^FLASK_CONFIG$").is_match(name) {
         survey
             .code
@@ -207,31 +202,29 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
 
 /// True for a variable with the hostnames that Rails accepts, or that it writes into links.
 fn is_hostname_of_rails(survey: &Survey<'_>, name: &str, variable: &Variable) -> bool {
-    survey.source.follows(Rule::PublicHosts)
-        && survey.uses("Rails").is_some()
+    survey.uses("Rails").is_some()
         && pattern!(r"^(APP|APPLICATION|RAILS)_HOSTS?$").is_match(name)
         && !variable.line.contains("bind")
 }
 
 /// True for a variable whose use or sample shows that it is the application's hostname.
-fn is_own_domain(survey: &Survey<'_>, name: &str, variable: &Variable) -> bool {
+fn is_own_domain(name: &str, variable: &Variable) -> bool {
     let fills_allowed_hosts =
         pattern!(r"HOST|DOMAIN").is_match(name) && pattern!(r"^\s*ALLOWED_HOSTS *=").is_match(&variable.line);
     let is_local_domain = pattern!(r"^((APP|BASE|DEFAULT|PUBLIC|SERVER|SITE)_)?DOMAIN(_NAME)?$").is_match(name)
         && variable.samples().any(|sample| pattern!(r"^(localhost|127\.0\.0\.1)(:\d+)?$").is_match(sample));
 
-    survey.source.follows(Rule::OwnDomains) && (fills_allowed_hosts || is_local_domain)
+    fills_allowed_hosts || is_local_domain
 }
 
 /// The value that turns off a variable such as `DEBUG`; none if the variable can stay unset.
-fn debug_value(survey: &Survey<'_>, variable: &Variable) -> Option<String> {
-    let has_parser = survey.source.follows(Rule::SwitchParsers)
-        && ["tobool(", "2bool(", "_bool("].iter().any(|end| variable.line.contains(*end));
+fn debug_value(variable: &Variable) -> Option<String> {
+    let has_parser = ["tobool(", "2bool(", "_bool("].iter().any(|end| variable.line.contains(*end));
     let is_compared =
         pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line) && !variable.line.contains("bool(os.");
     let is_parsed = is_compared || has_parser;
 
-    let is_spelled = survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
+    let is_spelled = !variable.line.contains("int(");
     let usual_off = match variable.default.as_deref().and_then(switched_off) {
         // Where any text counts as true, only an empty text turns the switch off.
         _ if !is_parsed => "",
@@ -268,9 +261,9 @@ fn from_example<'a>(name: &str, variable: &'a Variable) -> Option<&'a str> {
 }
 
 /// True for an address that only exists on a developer's machine, if the application can start without it.
-fn is_optional_local_address(survey: &Survey<'_>, variable: &Variable, value: &str) -> bool {
+fn is_optional_local_address(variable: &Variable, value: &str) -> bool {
     let local_address = pattern!(r"^https?://([\w-]+|[\w.-]+\.(test|local))([:/]|$)");
-    survey.source.follows(Rule::PublicHosts) && !variable.is_required && local_address.is_match(value)
+    !variable.is_required && local_address.is_match(value)
 }
 
 /// The usual value of a setting for the tokens that an application signs with its secret.

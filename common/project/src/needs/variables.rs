@@ -8,7 +8,6 @@ use super::Survey;
 use crate::Source;
 use crate::needs::code::{File, Match, expression, literals};
 use crate::pattern::{capture, pattern};
-use crate::plan::rules::Rule;
 
 /// The file in which Varlock declares variables.
 pub(super) const SCHEMA: &str = ".env.schema";
@@ -65,9 +64,7 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
         }
     }
 
-    if survey.source.follows(Rule::DeclaredVariables) {
-        add_declared(survey, &mut variables);
-    }
+    add_declared(survey, &mut variables);
 
     // A `.env` that git does not ignore is deployed, and the application's library for such files loads it.
     let ignored = [".gitignore", ".pmignore"].map(|file| survey.source.text(file).unwrap_or_default());
@@ -202,9 +199,7 @@ fn add_reads(survey: &Survey<'_>, file: &File, variables: &mut Variables) {
         let arguments = if is_call { expression(read.after(), &[]) } else { "" };
         let rest = read.after().split_at(arguments.len()).1;
         let rest = if is_call { rest.get(1..).unwrap_or_default() } else { rest };
-        let is_helper = form.starts_with("get_from_") || form.starts_with("read_");
-        let is_unknown = is_helper && !survey.source.follows(Rule::VariableHelpers);
-        if is_unknown || form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
+        if form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
             continue;
         }
 
@@ -289,8 +284,7 @@ fn add_lists(survey: &Survey<'_>, file: &File, variables: &mut Variables) {
         }
         let rule = expression(field.after(), &[',']);
         let default = rule.split_once("default(").map(|(_, value)| value);
-        let is_required = survey.source.follows(Rule::DeclaredVariables)
-            && pattern!(r"(^|/)env\.\w+$").is_match(&file.path)
+        let is_required = pattern!(r"(^|/)env\.\w+$").is_match(&file.path)
             && field.group(2) == "z"
             && !pattern!(r"optional|default|null|catch|preprocess|union|\.or\(").is_match(rule);
         record(variables, field.group(1), &field, WhenUnset { default, is_required });

@@ -21,7 +21,6 @@ use crate::pattern::{compile, pattern};
 use crate::plan::draft::cron::{Cron, CronAction};
 use crate::plan::draft::programs::{image_of, program};
 use crate::plan::draft::{Draft, Keys, Process, Program, StopSettings};
-use crate::plan::rules::Rule;
 
 /// The most queues that a command names. Large applications have about a dozen.
 const QUEUES_MAX: usize = 30;
@@ -101,9 +100,6 @@ impl BackgroundRole {
 
 /// The work of the first task queue that the project uses.
 pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
-    if !survey.source.follows(Rule::Workers) {
-        return None;
-    }
     if survey.language == runtime::NODE {
         return node::find(survey, draft);
     }

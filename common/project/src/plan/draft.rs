@@ -85,6 +85,10 @@ pub(crate) struct Draft {
     pub(crate) needs: Needs,
     /// Conclusions that no other field shows.
     conclusions: Vec<Conclusion>,
+    /// True if all services of a compose file run as the application.
+    pub(crate) is_whole_compose: bool,
+    /// True if the cluster should observe the application's start.
+    pub(crate) is_observed: bool,
     /// True if a `Dockerfile` was carried over completely.
     pub(crate) is_translated: bool,
     /// The variables for which the project's compose service has no usable value; none if no service declares them all.
@@ -520,10 +524,8 @@ impl Draft {
     }
 
     /// Adds the command that starts the workers without instances, unless a user has scaled them already.
-    fn advise_on_scaling(&mut self, existing: Option<&ExistingApplication>) {
-        let is_scaled = |name: &str| {
-            existing.and_then(|existing| existing.types.get(name)).is_some_and(|current| current.has_instances)
-        };
+    fn advise_on_scaling(&mut self, existing: &ExistingApplication) {
+        let is_scaled = |name: &str| existing.types.get(name).is_some_and(|current| current.has_instances);
         let scale_arguments: Vec<String> = self
             .processes
             .iter()
@@ -541,7 +543,7 @@ impl Draft {
     }
 
     /// Writes the manifest.
-    pub(crate) fn finish(mut self, existing: Option<&ExistingApplication>) -> DetectedProject {
+    pub(crate) fn finish(mut self, existing: &ExistingApplication) -> DetectedProject {
         database::finalize(&mut self);
         self.remove_provided();
         self.add_declared_keys();
@@ -570,6 +572,7 @@ impl Draft {
             manifest: write::manifest(&self),
             settings: self.settings,
             needs: self.needs,
+            is_observed: self.is_observed,
         }
     }
 }

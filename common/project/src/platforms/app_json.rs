@@ -7,7 +7,6 @@ use crate::languages::python::settings_with;
 use crate::plan::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Draft, label};
-use crate::plan::rules::Rule;
 use crate::platforms::document::Declaration;
 use crate::{Source, needs};
 
@@ -53,7 +52,7 @@ fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 
 /// Adds the variables of `env`.
 fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
-    let is_secondary = source.follows(Rule::WholeDeclarations);
+    let existing = source.existing;
     let env = root.get("env").filter(|env| !env.is_item);
     for variable in env.into_iter().flat_map(|env| &env.children) {
         let name = &variable.key;
@@ -62,23 +61,17 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         let declared = variable.get("value").unwrap_or(variable);
         let value = declared.read("", |text| (!declared.is_item).then_some(text));
 
-        if let Some(existing) = source.existing
-            && variable.text("generator") == Some("secret")
-        {
+        if variable.text("generator") == Some("secret") {
             needs::generate(existing, name, SECRET_LENGTH, place, draft);
-        } else if is_secondary && draft.platform_variables.contains(name) {
+        } else if draft.platform_variables.contains(name) {
             let file = draft.platform_file.unwrap_or_default();
             draft.notice(format!("{place}: `{name}` has the value from {file}"));
-        } else if let Some(existing) = source.existing
-            && source.follows(Rule::DeclaredVariables)
-            && value.is_none_or(str::is_empty)
-            && variable.text("required") == Some("true")
-        {
+        } else if value.is_none_or(str::is_empty) && variable.text("required") == Some("true") {
             if !existing.variables.contains_key(name) && !existing.service_variables.contains(name) {
                 draft.needs.required.insert(name.clone(), place.clone());
             }
         } else if let Some(value) = value {
-            add_value(source, variable, value, draft);
+            add_value(variable, value, draft);
         } else {
             draft.warn(format!(
                 "{place}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with \
@@ -89,18 +82,16 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 }
 
 /// Sets a variable, and corrects or reports a value that only suits Heroku.
-fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &mut Draft) {
+fn add_value(variable: &Declaration, value: &str, draft: &mut Draft) {
     let name = variable.key.as_str();
     let place = &variable.place;
     if TLS_SWITCHES.contains(&name) && value == "0" {
-        let risk = format!("{place}: `{name}=0` turns off the checks of TLS certificates");
-        if source.follows(Rule::WholeDeclarations) {
-            return draft.notice(format!("{risk}, so it is left out"));
-        }
-        draft.warn(format!("{risk}: remove it"));
-    } else if let Some((start, path)) = value.split_once(".herokuapp.com") {
+        return draft
+            .notice(format!("{place}: `{name}=0` turns off the checks of TLS certificates, so it is left out"));
+    }
+    if let Some((start, path)) = value.split_once(".herokuapp.com") {
         let is_address_word = |word: &str| ADDRESS_WORDS.split(' ').any(|address_word| address_word == word);
-        if source.follows(Rule::OwnAddresses) && name.split('_').all(is_address_word) {
+        if name.split('_').all(is_address_word) {
             let is_url = start.contains("://");
             let address = if is_url { URL } else { "${{app.hostname}}" };
             draft.guess(place, &format!("{name} has the application's address"));

@@ -17,15 +17,14 @@ use crate::Source;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::programs::{image_of, program};
 use crate::plan::draft::{Command, Draft};
-use crate::plan::rules::Rule;
 use crate::platforms::document::{Declaration, Reader};
 
-/// The files in order of precedence, each with the rule that it needs.
-const PLATFORMS: [(&str, Reader, Option<Rule>); 4] = [
-    (fly::FILE, fly::add, None),
-    (render::FILE, render::add, Some(Rule::PlatformFiles)),
-    ("railway.json", railway::add, Some(Rule::PlatformFiles)),
-    ("railway.toml", railway::add, Some(Rule::WholeDeclarations)),
+/// The files in order of precedence, each with its reader.
+const PLATFORMS: [(&str, Reader); 4] = [
+    (fly::FILE, fly::add),
+    (render::FILE, render::add),
+    ("railway.json", railway::add),
+    ("railway.toml", railway::add),
 ];
 /// The directories in which these platforms put a project's code.
 const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
@@ -34,8 +33,8 @@ const DISK_DIRECTORY: &str = "disk";
 
 /// Adds the first file of `PLATFORMS` that the project has, or else Kamal's file, and then `nixpacks.toml`.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    for (file, read, rule) in PLATFORMS {
-        if source.has(file) && rule.is_none_or(|rule| source.follows(rule)) {
+    for (file, read) in PLATFORMS {
+        if source.has(file) {
             draft.platform_file = Some(file);
             let earlier_variables = draft.env.clone();
             Declaration::apply(source, file, read, draft);
@@ -47,20 +46,16 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
     }
 
-    if source.follows(Rule::Workers) && draft.platform_file.is_none() {
+    if draft.platform_file.is_none() {
         kamal::add(source, draft);
     }
-    if source.follows(Rule::WholeDeclarations) && !draft.is_image() {
+    if !draft.is_image() {
         Declaration::apply(source, nixpacks::FILE, nixpacks::add, draft);
     }
 }
 
 /// Adds the variables, databases and disks of a platform's file. The commands of the Procfile stay.
 pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
-    if !source.follows(Rule::PlatformFiles) {
-        return;
-    }
-
     let mut processes = draft.processes.clone();
     let release_commands = draft.release_commands.clone();
     add(source, draft);
@@ -69,12 +64,8 @@ pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
     for declared in std::mem::take(&mut draft.processes) {
         if let Some(process) = processes.iter_mut().find(|process| process.name == declared.name) {
             process.env.extend(declared.env);
-            if source.follows(Rule::WholeDeclarations) {
-                process.keys = declared.keys;
-                process.crons = declared.crons;
-            } else {
-                replaced_places.extend(declared.crons.into_iter().map(|cron| cron.reason));
-            }
+            process.keys = declared.keys;
+            process.crons = declared.crons;
         }
         replaced_places.push(declared.reason);
     }

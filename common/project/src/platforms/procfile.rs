@@ -6,7 +6,6 @@ use crate::languages::php;
 use crate::pattern::pattern;
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Command, Draft, Process, Program, WEB};
-use crate::plan::rules::Rule;
 
 pub(crate) const FILE: &str = "Procfile";
 /// The names of release commands, on Heroku and on Divio.
@@ -64,7 +63,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
     }
 
-    draft.lacks_web = source.follows(Rule::Workers) && omits_server(source, &draft.processes);
+    draft.lacks_web = omits_server(source, &draft.processes);
     !(draft.processes.is_empty() && draft.release_commands.is_empty())
 }
 

@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::plan::draft::database::Database;
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Command, Draft, Language, Process, Program};
-use crate::plan::rules::Rule;
 use crate::platforms::crontab;
 use crate::platforms::dotcloud::move_source;
 use crate::platforms::ini::{self, Entry, IniFile};
@@ -280,14 +279,12 @@ impl Configuration {
 
         // PHP and static sites had the whole root served instead.
         let has_python = draft.language.is_some();
-        let serves_files = has_python && !self.is_off("nginx") && source.is_recent_cluster();
+        let serves_files = has_python && !self.is_off("nginx");
         let mut processes = std::mem::take(&mut draft.processes);
         for (index, process) in processes.iter_mut().enumerate() {
             process.startup("mkdir -p static data", FILE);
             process.startup(LINK_MEDIA, FILE);
-            if source.is_recent_cluster() {
-                process.keys.insert("directory", self.root.trim_start_matches("/app/").into());
-            }
+            process.keys.insert("directory", self.root.trim_start_matches("/app/").into());
             if serves_files && !process.is_worker {
                 process.keys.insert("static", json!({"/static": "static", "/media": MEDIA}));
             }
@@ -303,14 +300,7 @@ impl Configuration {
         }
         draft.processes = processes;
 
-        if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
-            if !source.is_recent_cluster() {
-                draft.notice(
-                    "/app/static was served at /static/: let the application do this, for example with `whitenoise`",
-                );
-            }
-            draft.keep(MEDIA, FILE);
-        } else if serves_files && has_uploads(source) {
+        if draft.env.contains_key("DJANGO_SETTINGS_MODULE") || (serves_files && has_uploads(source)) {
             draft.keep(MEDIA, FILE);
         }
     }
@@ -326,14 +316,13 @@ fn is_supported(entry: &Entry) -> bool {
 /// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping the
 /// directory for all applications would tie each of them to one machine.
 fn has_uploads(source: &Source<'_>) -> bool {
-    // These applications do not record their generation.
-    if let Some(kept_paths) = source.compose.existing.and_then(|existing| existing.kept.as_ref()) {
+    if let Some(kept_paths) = &source.existing.kept {
         return kept_paths.iter().any(|path| path.path().as_os_str() == MEDIA);
     }
 
     let code = |path: &String| path.strip_suffix(".py").and_then(|_| source.text(path));
     let mut texts = source.paths.iter().filter_map(code);
-    source.follows(Rule::WholeDeclarations) && texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))
+    texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))
 }
 
 /// Adds a PostgreSQL with the variables of 30loops.

@@ -5,14 +5,12 @@ use std::collections::BTreeSet;
 use common::cron::Schedule;
 use common::launch::quoted;
 use common::manifest::runtime;
-use common::suggestions::PLAN;
 
 use crate::Source;
 use crate::languages::frameworks::URL;
 use crate::pattern::pattern;
 use crate::plan::draft::cron::{self, Cron, CronAction, VERCEL_SECRET};
 use crate::plan::draft::{Draft, Process, Program};
-use crate::plan::rules::Rule;
 use crate::platforms::document::Declaration;
 
 pub(crate) const FILE: &str = "vercel.json";
@@ -28,14 +26,15 @@ const REQUEST_WITH_SECRET: &str = concat!(
 /// The most crons that are carried over, which leaves room for those of other files in the type's list.
 const CRONS_MAX: usize = 50;
 
-/// True if the file has crons, and the application's rules read them.
+/// True if the file has crons.
 pub(crate) fn has_crons(source: &Source<'_>) -> bool {
-    source.follows(Rule::Workers) && Declaration::open(source, FILE).is_ok_and(|root| root.get("crons").is_some())
+    Declaration::open(source, FILE).is_ok_and(|root| root.get("crons").is_some())
 }
 
 /// Adds the crons, once the processes and the secrets are known. The plan names the file's other keys.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    if has_crons(source) && draft.env.contains_key(PLAN) {
+    // The services of a whole compose file run as that file declares them.
+    if has_crons(source) && !draft.is_whole_compose {
         Declaration::apply(source, FILE, add_crons, draft);
     }
 }
@@ -44,8 +43,8 @@ fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     root.ignore("$schema version framework");
 
     let is_server = |process: &Process| !process.is_worker && !matches!(process.program, Program::Files(_));
-    let has_secret = draft.needs.generated.contains_key(VERCEL_SECRET)
-        || source.existing.is_some_and(|existing| existing.variables.contains_key(VERCEL_SECRET));
+    let has_secret =
+        draft.needs.generated.contains_key(VERCEL_SECRET) || source.existing.variables.contains_key(VERCEL_SECRET);
     let has_node =
         draft.language.as_ref().map_or_else(|| source.has("package.json"), |language| language.plugin == runtime::NODE);
     // The notice about unused keys names the crons in these cases.

@@ -19,6 +19,16 @@ struct Stack {
 
 impl Stack {
     fn with(services: &str, other_files: &[(&str, &str)], options: ComposeOptions<'_>) -> Result<Self, String> {
+        Self::over(&ExistingApplication::default(), services, other_files, options)
+    }
+
+    /// Plans a deployment over an existing application.
+    fn over(
+        existing: &ExistingApplication,
+        services: &str,
+        other_files: &[(&str, &str)],
+        options: ComposeOptions<'_>,
+    ) -> Result<Self, String> {
         let text = format!("services:\n{services}");
         let files = [&[("compose.yaml", &*text)], other_files].concat();
         let runtimes = [
@@ -33,7 +43,7 @@ impl Stack {
             nodes: 1,
         });
 
-        let project = detect_compose(&files, &runtimes, options).map_err(|error| error.to_string())?;
+        let project = detect_compose(&files, &runtimes, existing, options).map_err(|error| error.to_string())?;
         let spec =
             manifest::parse(&project.manifest).unwrap_or_else(|faults| panic!("{faults:?}\n{}", project.manifest)).spec;
         Ok(Self { project, spec })
@@ -44,8 +54,7 @@ impl Stack {
     }
 
     fn again(services: &str, existing: &ExistingApplication) -> Self {
-        let options = ComposeOptions { existing: Some(existing), ..ComposeOptions::default() };
-        Self::with(services, &[], options).unwrap()
+        Self::over(existing, services, &[], ComposeOptions::default()).unwrap()
     }
 
     fn instance_type(&self, name: &str) -> &InstanceTypeSpec {
@@ -281,10 +290,9 @@ fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
     }
     let url = "URL: 'postgres://me:${PW}@db/chat'";
     let changed = SERVER.replace("postgres:15", "pgvector/pgvector");
-    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
     Stack::again(&with_database(&changed, url), &existing).assert_says("`db` stays a managed database");
 
-    let refusal = Stack::with(services, &[], options).err().unwrap();
+    let refusal = Stack::over(&existing, services, &[], ComposeOptions::default()).err().unwrap();
     assert!(refusal.contains("no service would get its credentials"), "{refusal}");
 }
 
@@ -381,10 +389,9 @@ fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
         variables: [("COMPOSE_FILE".into(), "compose.yaml:more.yml".into())].into(),
         ..ExistingApplication::default()
     };
-    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
     let more = ("more.yml", "services: {cache: {image: 'redis:7'}}");
 
-    let stack = Stack::with("  bot: {image: a:1}", &[more], options).unwrap();
+    let stack = Stack::over(&existing, "  bot: {image: a:1}", &[more], ComposeOptions::default()).unwrap();
 
     assert_eq!(stack.public(), [""; 0]);
     assert_eq!(stack.instance_type("cache").image_reference(), Some("redis:7"));
@@ -398,7 +405,8 @@ fn values_that_double_forty_times_stay_small() {
         lines.collect::<String>()
     );
 
-    let project = detect_compose(&[("compose.yaml", &text)], &[], ComposeOptions::default());
+    let project =
+        detect_compose(&[("compose.yaml", &text)], &[], &ExistingApplication::default(), ComposeOptions::default());
 
     assert!(project.unwrap().manifest.len() < 8 << 20);
 }
@@ -414,12 +422,11 @@ fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
         ..ExistingApplication::default()
     };
     let public = ["none".to_owned()];
-    let options =
-        |existing| ComposeOptions { public: &public, existing, follows_settings: true, ..ComposeOptions::default() };
+    let options = ComposeOptions { public: &public, follows_settings: true, ..ComposeOptions::default() };
     let file = [(".env", "TAG=15\nOWNER=7\nOPTIONS=-a -b\nTITLE=my shop\n")];
 
-    let first = Stack::with(services, &file, options(None)).unwrap();
-    let without_file = Stack::with(services, &[], options(Some(&existing))).unwrap();
+    let first = Stack::with(services, &file, options).unwrap();
+    let without_file = Stack::over(&existing, services, &[], options).unwrap();
 
     let command = first.image("db").command.as_deref();
     assert_eq!(command, Some("serve '${OPTIONS[@]}' -c 'echo ${TITLE}'"));
@@ -452,8 +459,8 @@ const BUILD_FILES: [(&str, &str); 2] =
 
 /// Deploys the service with [`BARE_ARGUMENTS`] to a current cluster.
 fn build_with(files: &[(&str, &str)], existing: &ExistingApplication) -> Stack {
-    let options = ComposeOptions { existing: Some(existing), follows_settings: true, ..ComposeOptions::default() };
-    Stack::with(BARE_ARGUMENTS, files, options).unwrap()
+    let options = ComposeOptions { follows_settings: true, ..ComposeOptions::default() };
+    Stack::over(existing, BARE_ARGUMENTS, files, options).unwrap()
 }
 
 /// An application that runs `site`, and has no settings.

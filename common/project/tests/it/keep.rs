@@ -11,7 +11,7 @@ fn django_keeps_its_sqlite_database_and_its_uploads() {
     let old =
         "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
     let other = "# 'NAME': BASE_DIR / 'db.sqlite3',\nMEDIA_ROOT = BASE_DIR / 'media'";
-    let cases: [(&str, &[&str]); 3] = [(new, &["db.sqlite3"]), (old, &["var/shop.sqlite", "media"]), (other, &[])];
+    let cases: [(&str, &[&str]); 3] = [(new, &["db.sqlite3"]), (old, &["media", "var/shop.sqlite"]), (other, &[])];
     for (settings, expected) in cases {
         let files = [("manage.py", ""), ("shop/wsgi.py", ""), ("shop/settings.py", settings)];
 

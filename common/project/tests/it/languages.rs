@@ -58,7 +58,7 @@ fn package_managers_follow_their_lock_files() {
     for (lock, expected) in [
         (("pnpm-lock.yaml", "lockfileVersion: '6.0'"), "pnpm@8 prune --prod"),
         (("yarn.lock", "#\n__metadata:\n  version: 8\n"), "cli-dist@4 -- yarn install --immutable"),
-        (("bun.lock", ""), "bun@1 install --frozen-lockfile"),
+        (("bun.lock", ""), "bun@1 install"),
     ] {
         has_all(&render(&[("package.json", plain), lock]), &[expected]);
     }

@@ -1,4 +1,4 @@
-//! The plans of new applications. Each small project stands for a kind of project that has failed.
+//! The plans of applications. Each small project stands for a kind of project that has failed.
 
 mod background;
 mod compose_plans;
@@ -21,15 +21,15 @@ mod workers;
 mod workspaces;
 
 use common::manifest;
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ExistingApplication};
 
-use crate::projects::{detect_files, detect_with};
+use crate::projects::detect_with;
 
 type Files<'a> = [(&'a str, &'a str)];
 
 /// The manifest, the reasons, the notices and the needs of a project, as one text.
 fn plan_for(files: &Files<'_>, existing: &ExistingApplication) -> String {
-    let project = detect_with(files, &[], Approach::LanguageWithPort, Some(existing)).unwrap();
+    let project = detect_with(files, &[], Approach::LanguageWithPort, existing).unwrap();
     let text = &project.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
 
@@ -38,11 +38,6 @@ fn plan_for(files: &Files<'_>, existing: &ExistingApplication) -> String {
     let lines: Vec<String> =
         project.reasons().into_iter().chain(project.notices()).chain(generated).chain(required).collect();
     format!("{text}\n{}", lines.join("\n"))
-}
-
-/// An application that was first deployed with the first rules for plans.
-fn first_plan() -> ExistingApplication {
-    ExistingApplication { generation: Generation::First, ..ExistingApplication::default() }
 }
 
 /// Checks that the plan has each text, or lacks it if it begins with `!`.
@@ -82,40 +77,6 @@ STATIC_URL = 'static/'
 MEDIA_ROOT = BASE_DIR / 'uploads'
 ";
 
-/// A3
-#[test]
-fn release_records_its_generation_in_a_way_that_older_clusters_know() {
-    let files = [("requirements.txt", "flask"), ("app.py", FLASK)];
-    for (generation, plan) in [
-        (None, None),
-        (Some(Generation::First), Some("on")),
-        (Some(Generation::Second), Some("2")),
-        (Some(Generation::Third), Some("2")),
-        (Some(Generation::Fourth), Some("2")),
-    ] {
-        let existing =
-            generation.map(|generation| ExistingApplication { generation, ..ExistingApplication::default() });
-
-        let project = detect_with(&files, &[], Approach::Best, existing.as_ref()).unwrap();
-
-        let spec = manifest::parse(&project.manifest).unwrap().spec;
-        let variable = |name: &str| spec.instance_types[0].env.get(name).map(String::as_str);
-        assert_eq!(variable("PAASMAKER_PLAN"), plan);
-        assert_eq!(Generation::of_release(variable), generation);
-    }
-}
-
-#[test]
-fn generation_of_a_later_program_is_read_as_the_newest() {
-    let variable = |name: &str| match name {
-        "PAASMAKER_PLAN" => Some("2"),
-        "PAASMAKER_RULES" => Some("3"),
-        _ => Some("99"),
-    };
-
-    assert_eq!(Generation::of_release(variable), Some(Generation::default()));
-}
-
 #[test]
 fn django_gets_its_database_secret_files_and_migrations() {
     check(
@@ -145,13 +106,6 @@ fn plan_names_the_command_that_installs_packages_without_its_cache() {
 }
 
 #[test]
-fn an_application_from_before_plans_gets_none_of_it() {
-    let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS)).unwrap().manifest;
-
-    assert_has(&text, &["!postgres", "!_paasmaker", "!PAASMAKER_PLAN"]);
-}
-
-#[test]
 fn what_the_user_has_set_is_left_alone() {
     let variables = ["SECRET_KEY", "STRIPE_SECRET_KEY", "DB_HOST"].map(|name| (name.to_owned(), String::new()));
     let existing = ExistingApplication { variables: variables.into(), ..ExistingApplication::default() };
@@ -175,7 +129,7 @@ fn a_configured_command_counts_only_if_no_file_names_a_program() {
     assert_has(&clear, &["!serve.py"]);
 
     let monorepo = [("README.md", ""), ("backend/requirements.txt", "bottle")];
-    assert!(detect_with(&monorepo, &[], Approach::Best, Some(&existing)).is_err());
+    assert!(detect_with(&monorepo, &[], Approach::Best, &existing).is_err());
 }
 
 #[test]

@@ -23,14 +23,14 @@ pub(crate) fn detect_as(
     runtimes: &[RuntimeView],
     approach: Approach,
 ) -> Result<DetectedProject, DetectionError> {
-    detect_with(files, runtimes, approach, None)
+    detect_with(files, runtimes, approach, &ExistingApplication::default())
 }
 
 pub(crate) fn detect_with(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
     approach: Approach,
-    existing: Option<&ExistingApplication>,
+    existing: &ExistingApplication,
 ) -> Result<DetectedProject, DetectionError> {
     detect_for(files, runtimes, (approach, existing, None), ComposeOptions::default())
 }
@@ -41,22 +41,23 @@ pub(crate) fn detect_with_toolchains(
     toolchains: Toolchains<'_>,
 ) -> DetectedProject {
     let existing = ExistingApplication::default();
-    let application = (Approach::Language, Some(&existing), Some(toolchains));
+    let application = (Approach::Language, &existing, Some(toolchains));
     detect_for(files, runtimes, application, ComposeOptions::default()).unwrap()
 }
 
 pub(crate) fn detect_compose(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
+    existing: &ExistingApplication,
     compose: ComposeOptions<'_>,
 ) -> Result<DetectedProject, DetectionError> {
-    detect_for(files, runtimes, (Approach::Compose, None, None), compose)
+    detect_for(files, runtimes, (Approach::Compose, existing, None), compose)
 }
 
 fn detect_for(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
-    (approach, existing, toolchains): (Approach, Option<&ExistingApplication>, Option<Toolchains<'_>>),
+    (approach, existing, toolchains): (Approach, &ExistingApplication, Option<Toolchains<'_>>),
     compose: ComposeOptions<'_>,
 ) -> Result<DetectedProject, DetectionError> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
@@ -111,12 +112,12 @@ fn each_framework_gets_a_suitable_server() {
     let main = r#"{"main": "./bot.js"}"#;
     let go = ("main.go", "package main\n");
     let cases: [(&[(&str, &str)], &str); 16] = [
-        (&[("requirements.txt", "flask"), ("app.py", flask)], "gunicorn --preload --bind 0.0.0.0:$PORT app:app"),
+        (&[("requirements.txt", "flask"), ("app.py", flask)], "gunicorn --bind 0.0.0.0:$PORT app:app"),
         (&[("requirements.txt", "fastapi"), ("main.py", fastapi)], "uvicorn main:api --host 0.0.0.0 --port $PORT"),
-        (&[("manage.py", ""), ("shop/wsgi.py", "")], "gunicorn --preload --bind 0.0.0.0:$PORT shop.wsgi"),
+        (&[("manage.py", ""), ("shop/wsgi.py", "")], "gunicorn --bind 0.0.0.0:$PORT shop.wsgi"),
         (&[("requirements.txt", ""), ("server.py", "print()")], "python server.py"),
         (&[("package.json", start)], "npm start"),
-        (&[("package.json", vite)], "document_root: \"dist\""),
+        (&[("package.json", vite)], "sh .server/start"),
         (&[("package.json", main), ("bot.js", "")], "node bot.js"),
         (&[("Gemfile", "ruby '3.1.2'"), ("config.ru", "")], "bundle exec rackup"),
         (&[("index.html", "")], "document_root: \".\""),
@@ -167,9 +168,10 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
     assert_eq!(spec.instance_types[0].runtime.version, "3.11");
     assert_eq!(spec.instance_types[0].env["N"], "3");
     assert_eq!(spec.release.unwrap().script.commands, ["python migrate.py"]);
-    for expected in ["`???`", "pm scale My-shop worker-a=1", "Dockerfile", "`KEY` has no value", "add-on `sendgrid`"] {
+    for expected in ["`???`", "pm scale My-shop worker-a=1", "Dockerfile", "add-on `sendgrid`"] {
         assert!(detected.notices().iter().any(|notice| notice.contains(expected)), "{expected}: {detected:?}");
     }
+    assert!(detected.needs.generated.contains_key("KEY"));
     assert!(detected.reasons().iter().any(|reason| reason.starts_with("runtime.txt: python, version 3.11")));
 }
 
@@ -249,10 +251,11 @@ fn fly_processes_and_variables_are_carried_over() {
 
     let text = render(&[("fly.toml", file), ("package.json", "{}")]);
 
-    has_all(&text, &["LEVEL: \"3\"", "name: jobs", "standalone: true", "node migrate.js", "fly.toml:10: `mounts`"]);
+    has_all(&text, &["LEVEL: \"3\"", "name: jobs", "standalone: true", "node migrate.js"]);
     assert!(!text.contains("8080"), "{text}");
 
-    has_all(&render(&[("fly.toml", "a = \n"), ("index.html", "")]), &["fly.toml:1: "]);
+    let refusal = detect_files(&[("fly.toml", "a = \n"), ("index.html", "")]).unwrap_err();
+    has_all(&refusal.to_string(), &["fly.toml:1: "]);
 }
 
 #[test]

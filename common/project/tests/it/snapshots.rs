@@ -1,10 +1,6 @@
-//! Compares the whole plan of every fixture, in each generation of rules, with the files in `tests/snapshots`.
+//! Compares the whole plan of every fixture with its test's file in `tests/snapshots`.
 //!
-//! A test has a file in `released`, with the plans that deployed applications rely on. It has a file in `newest` if the
-//! rules for new applications give another plan. One generation is written in full, and the others as differences.
-//!
-//! `UPDATE_SNAPSHOTS=newest` rewrites `newest`, and adds new fixtures to `released`. `UPDATE_SNAPSHOTS=all` rewrites
-//! both.
+//! `UPDATE_SNAPSHOTS=1` rewrites the files.
 
 #![expect(clippy::disallowed_methods, reason = "snapshots are files")]
 
@@ -13,8 +9,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
 
-use common::suggestions::{GENERATION, PLAN, RULES};
-use project::{ComposeOptions, DetectedProject, DetectionError, ExistingApplication, Generation, Source, recognise};
+use project::{DetectedProject, DetectionError, Source};
 
 /// The name of every fixture's directory.
 pub(crate) const NAME: &str = "My shop!";
@@ -27,8 +22,7 @@ const LINE_MAX_BYTES: usize = 600;
 #[derive(Default)]
 struct Recording {
     fixtures: usize,
-    released: String,
-    newest: String,
+    text: String,
 }
 
 thread_local! {
@@ -36,66 +30,33 @@ thread_local! {
     static RECORDING: RefCell<Recording> = RefCell::default();
 }
 
-/// Checks the plans of the running test's next fixture. `own_result` is the fixture's result in its own generation.
-pub(crate) fn check(source: &Source<'_>, own_result: &Result<DetectedProject, DetectionError>) {
-    let unplanned = plan(source, None, own_result);
-    let [first, second, third, newest] =
-        [Generation::First, Generation::Second, Generation::Third, Generation::default()]
-            .map(|generation| plan(source, Some(generation), own_result));
+/// Checks the plan or the refusal of the running test's next fixture.
+pub(crate) fn check(source: &Source<'_>, result: &Result<DetectedProject, DetectionError>) {
+    let plan = match result {
+        Ok(project) => describe(project),
+        Err(reason) => format!("refused: {reason}\n"),
+    };
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
 
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
         let heading = format!("==== {} ({:?}) {paths}", recording.fixtures, source.approach);
-        recording.released.extend([
-            format!("{}\n{second}", heading.trim_end()),
-            section("---- generation 1, compared with 2", &second, &first),
-            section("---- without a plan, compared with 1", &first, &unplanned),
-            section("---- generation 3, compared with 2", &second, &third),
-        ]);
-        recording.newest += &section(heading.trim_end(), &third, &newest);
+        recording.text.extend([heading.trim_end(), "\n", &plan]);
 
-        compare("released", &recording.released, recording.fixtures);
-        compare("newest", &recording.newest, recording.fixtures);
+        compare(&recording.text, recording.fixtures);
     });
 }
 
-/// The plan or the refusal in one generation.
-fn plan(
-    source: &Source<'_>,
-    generation: Option<Generation>,
-    own_result: &Result<DetectedProject, DetectionError>,
-) -> String {
-    let with_generation = |existing: &ExistingApplication| ExistingApplication {
-        generation: generation.unwrap_or_default(),
-        ..existing.clone()
-    };
-    let original = source.existing.or(source.compose.existing);
-    let existing = with_generation(&original.cloned().unwrap_or_default());
-    let compose_existing = source.compose.existing.map(with_generation);
-    let varied = Source {
-        existing: generation.and(Some(&existing)),
-        compose: ComposeOptions { existing: compose_existing.as_ref(), ..source.compose },
-        ..*source
-    };
-
-    let is_own_generation = (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
-    let result = if is_own_generation { own_result.clone() } else { recognise(NAME, &varied) };
-    match result {
-        Ok(project) => describe(&project),
-        Err(reason) => format!("refused: {reason}\n"),
-    }
-}
-
 fn describe(project: &DetectedProject) -> String {
-    // The variables that record the generation have their own test. Here, they would make all generations differ.
-    let is_marker = |line: &str| [PLAN, RULES, GENERATION].iter().any(|name| line.contains(&format!("{name}:")));
-    let manifest = project.manifest.lines().filter(|line| !line.is_empty() && !is_marker(line));
+    let manifest = project.manifest.lines().filter(|line| !line.is_empty());
     let mut lines: Vec<String> = manifest.map(str::to_owned).collect();
     lines.extend(project.plan.iter().map(|item| match item.topic {
         Some(topic) => format!("[{topic:?}] {item}"),
         None => format!("[{:?}] {item}", item.kind),
     }));
+    if project.is_observed {
+        lines.push("[Observed]".to_owned());
+    }
     lines.extend(fields("Needs", &project.needs));
     lines.extend(fields("Settings", &project.settings));
     lines.extend(
@@ -130,14 +91,6 @@ fn fields<T: Default + std::fmt::Debug>(label: &str, value: &T) -> Vec<String> {
     let defaults = describe_fields(&T::default());
     fields.retain(|field| !defaults.contains(field));
     fields
-}
-
-/// The differences under a heading; empty if there are none.
-fn section(heading: &str, old: &str, new: &str) -> String {
-    if old == new {
-        return String::new();
-    }
-    format!("{heading}\n{}", differences(old, new))
 }
 
 /// The removed and the added lines, each with its position in the old text.
@@ -176,15 +129,20 @@ fn differences(old: &str, new: &str) -> String {
     lines.concat()
 }
 
-/// The running test's file in a folder of snapshots.
-fn file(folder: &str) -> PathBuf {
+/// The running test's file .
+fn file() -> PathBuf {
     let test = thread::current().name().unwrap().replace("::", "/");
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/{folder}/{test}.txt"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/{test}.txt"))
 }
 
 /// Compares the snapshots of a test's first fixtures with its file, or rewrites the file.
-fn compare(folder: &str, actual: &str, fixtures: usize) {
-    let path = file(folder);
+fn compare(actual: &str, fixtures: usize) {
+    let path = file();
+    if env::var("UPDATE_SNAPSHOTS").is_ok_and(|value| value == "1") {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        return fs::write(path, actual).unwrap();
+    }
+
     let stored = match fs::read_to_string(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         result => result.unwrap(),
@@ -196,21 +154,12 @@ fn compare(folder: &str, actual: &str, fixtures: usize) {
         .take_while(|line| fixture_number(line).is_none_or(|number| number <= fixtures))
         .collect();
 
-    let is_new_fixture = actual.strip_prefix(&stored).and_then(fixture_number).is_some();
-    let scope = if folder == "newest" || is_new_fixture { "newest" } else { "all" };
-    if !env::var("UPDATE_SNAPSHOTS").is_ok_and(|value| value == "all" || value == scope) {
-        assert!(
-            actual == expected,
-            "the plan differs from {}; if that is intended, run the test with UPDATE_SNAPSHOTS={scope}\n{}",
-            path.display(),
-            differences(&expected, actual)
-        );
-    } else if !actual.is_empty() {
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, actual).unwrap();
-    } else if !stored.is_empty() {
-        fs::remove_file(path).unwrap();
-    }
+    assert!(
+        actual == expected,
+        "the plan differs from {}; if that is intended, run the test with UPDATE_SNAPSHOTS=1\n{}",
+        path.display(),
+        differences(&expected, actual)
+    );
 }
 
 #[test]

@@ -19,20 +19,18 @@ use super::templates::Template;
 use super::translation::{Replacements, Translation};
 use super::{FILES, environment, secrets, templates};
 use crate::plan::draft::{Draft, Program, check_names};
-use crate::{DetectionError, ExistingApplication, Source};
+use crate::{DetectionError, Source};
 
 /// The most services: as many as a manifest has types.
 const SERVICES_MAX: usize = 100;
 
-/// The user's choices for a compose file, and the application that it was deployed as.
+/// The user's choices for a compose file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ComposeOptions<'a> {
     /// The public services, each as `SERVICE` or `SERVICE:PORT`; `none` for none.
     pub public: &'a [String],
     /// The profiles to enable.
     pub profiles: &'a [String],
-    /// The existing parts of the application, if they are known.
-    pub existing: Option<&'a ExistingApplication>,
     /// True if the cluster fills images and lists of arguments from the settings. Otherwise, `.env` fills them here.
     pub follows_settings: bool,
 }
@@ -45,6 +43,7 @@ pub(crate) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionE
         .ok_or_else(|| DetectionError("there is no compose file".to_owned()))?;
 
     let mut draft = Draft::new(name);
+    draft.is_whole_compose = true;
     let mut translation = Translation::read(file, source, &mut draft)?;
     let (managed, replacements) = translation.replace_databases(&mut draft)?;
     translation.left_out.extend(managed);
@@ -137,7 +136,7 @@ impl<'a> Translation<'a> {
 
         let mut disabled = Vec::new();
         for service in &self.document.services {
-            let is_running = options.existing.is_some_and(|existing| service.runs_in(existing));
+            let is_running = service.runs_in(self.source.existing);
             let keeps_running = enabled.is_empty() && is_running;
             let is_enabled = service.is_enabled_by(&enabled) || keeps_running;
             if !is_enabled && let Some(profile) = service.profiles().next() {

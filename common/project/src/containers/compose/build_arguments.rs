@@ -35,9 +35,9 @@ impl Translation<'_> {
 
     /// True if an argument without a value gets the value of its variable. Warns if a value in `.env` is left out.
     ///
-    /// Another value, as for `UID`, could lock a running application out of its volumes, and a whole compose
-    /// application records no generation. So only the first deployment begins to pass a value on. It stores the value
-    /// as a plain setting, by which later deployments recognize the argument.
+    /// Another value, as for `UID`, could lock a running application out of its volumes. So only the first
+    /// deployment begins to pass a value on. It stores the value as a plain setting, by which later deployments
+    /// recognize the argument.
     fn passes_on(&self, name: &str, cause: &str, draft: &mut Draft) -> bool {
         if self.scope.is_hidden(name) {
             draft.warn(format!(
@@ -47,8 +47,8 @@ impl Translation<'_> {
             return false;
         }
 
-        let existing = self.source.compose.existing;
-        if let Some(setting) = existing.and_then(|existing| existing.variables.get(name)) {
+        let existing = self.source.existing;
+        if let Some(setting) = existing.variables.get(name) {
             // A secret setting appears empty. The build says that it withholds it.
             return !setting.is_empty() && self.scope.value(name).is_some();
         }
@@ -56,7 +56,8 @@ impl Translation<'_> {
             return false;
         }
 
-        let is_new = existing.is_none_or(|existing| existing.types.is_empty() && self.follows_settings());
+        let is_offline = !self.source.compose.follows_settings;
+        let is_new = existing.types.is_empty() && (is_offline || self.follows_settings());
         if !is_new {
             draft.warn(format!("{cause} does not get its value from {ENV_FILE}: write `{name}=${{{name}}}`"));
         }

@@ -13,7 +13,6 @@ use crate::Source;
 use crate::containers::docker;
 use crate::pattern::pattern;
 use crate::plan::draft::Draft;
-use crate::plan::rules::Rule;
 
 /// Adds the data directories of the service that runs the project's image, and the variables that point into them.
 pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
@@ -63,7 +62,7 @@ pub(super) fn add_mounts(source: &Source<'_>, file: &ComposeFile, service: &Serv
 
 /// A path that the application already keeps inside a directory that is not a volume yet.
 fn kept_path_below<'a>(source: &Source<'a>, directory: &str) -> Option<&'a Path> {
-    let existing = source.existing?;
+    let existing = source.existing;
     if existing.volumes.contains(directory) {
         return None;
     }
@@ -90,7 +89,7 @@ fn data_directory(source: &Source<'_>, mount: &MountEntry<'_>) -> Option<String>
     let is_project_file =
         |path: &String| path.strip_prefix(&prefix).is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name));
     // The few tracked files of an ignored directory are its first contents, such as an empty database.
-    let is_seeded = source.follows(Rule::SeededVolumes) && source.ignores_directory(&local);
+    let is_seeded = source.ignores_directory(&local);
     let has_code = !is_seeded && source.paths.iter().any(is_project_file);
 
     let project_or_system = pattern!(r"^(\.{1,2}/?|/)$|^/(etc|dev|proc|sys|run|var/run)/");

@@ -77,14 +77,13 @@ impl Translation<'_> {
     pub(super) fn replace_databases(&self, draft: &mut Draft) -> Result<(Vec<String>, Replacements), DetectionError> {
         let mut replaced = Vec::new();
         let mut replacements = Replacements::new();
-        let existing = self.source.compose.existing;
         for service in self.running() {
             let name = service.label();
-            if existing.is_some_and(|existing| existing.types.contains_key(&name)) {
+            if self.source.existing.types.contains_key(&name) {
                 continue;
             }
 
-            let is_managed = existing.is_some_and(|existing| existing.databases.contains(&name));
+            let is_managed = self.source.existing.databases.contains(&name);
             let changes = if is_managed && self.shares_variables {
                 // The first translation gave all types its variables.
                 draft.explain(&service.cause, format!("`{name}` stays a service of the cluster"));

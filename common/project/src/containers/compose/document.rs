@@ -39,7 +39,7 @@ impl Document {
         let mut document = Self::default();
         let listed = scope
             .value(FILE_LIST)
-            .or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned())
+            .or_else(|| source.existing.variables.get(FILE_LIST).cloned())
             .filter(|files| !files.is_empty());
         let paths =
             listed.as_deref().unwrap_or(file).split(':').map(|path| relative(path).unwrap_or_else(|| path.to_owned()));

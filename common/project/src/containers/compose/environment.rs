@@ -182,7 +182,7 @@ impl Translation<'_> {
     }
 
     fn is_service_variable(&self, name: &str) -> bool {
-        self.source.compose.existing.is_some_and(|existing| existing.service_variables.contains(name))
+        self.source.existing.service_variables.contains(name)
     }
 
     /// Records the settings that the templates of a type refer to, and returns their names.

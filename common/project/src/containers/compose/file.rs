@@ -115,8 +115,7 @@ impl ComposeFile {
     /// The value of a variable that controls Compose itself: from a setting, from `.env`, or from its sample. Such a
     /// value is not a secret, so `.env` counts even if it is private.
     pub(super) fn option(&self, name: &str, source: &Source<'_>) -> Option<String> {
-        let existing = source.existing.or(source.compose.existing);
-        let setting = existing.and_then(|existing| existing.variables.get(name)).filter(|value| !value.is_empty());
+        let setting = source.existing.variables.get(name).filter(|value| !value.is_empty());
         let local = || {
             let text = (source.read)(&relative(&format!("{}/{ENV_FILE}", self.directory))?)?;
             public_env::parse(source, &text).remove(name)
@@ -140,10 +139,9 @@ impl ComposeFile {
             profiles.extend(site.profiles().map(str::to_owned));
         }
 
-        let existing = source.existing.or(source.compose.existing);
         let mut enabled = Vec::new();
         for service in &self.services {
-            if service.is_enabled_by(&profiles) || existing.is_some_and(|existing| service.runs_in(existing)) {
+            if service.is_enabled_by(&profiles) || service.runs_in(source.existing) {
                 enabled.push(service);
                 continue;
             }

@@ -342,6 +342,6 @@ pub(super) fn warn_nested(services: &[(&Service, Mounts)], draft: &mut Draft) {
 }
 
 /// The source of a mount, a config or a secret; in the short form, its whole text.
-pub(super) fn source_of(node: &Node) -> Option<&str> {
+fn source_of(node: &Node) -> Option<&str> {
     node.get("source").unwrap_or(node).text()
 }

@@ -4,7 +4,7 @@ use common::launch::quoted;
 use common::text::shell_word;
 
 use super::file::ComposeFile;
-use super::mounts::{MountEntry, source_of};
+use super::mounts::MountEntry;
 use super::own_variables::{self, ServiceContext, UNKNOWN, fill, filled};
 use super::public_env::Values;
 use super::service::{Service, relative};
@@ -12,7 +12,6 @@ use super::{FileServices, add_other_images, command, data_directories, overlay, 
 use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
 use crate::containers::docker::{DEFAULT_PORT, FILE, built_file, is_development_server};
 use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB};
-use crate::plan::rules::Rule;
 use crate::{MARKER_FILES, Source};
 
 /// Words in the names of services that run once.
@@ -68,8 +67,7 @@ impl OwnServices {
             let alone = read(source, path, draft)?;
             // If the other files are for development, the file may still be a plan on its own.
             let merged = overlay::merge(&alone, &draft.name, source);
-            let is_partial =
-                source.follows(Rule::ResolvedCompose) && overlay::changes_only_workers(&alone, &draft.name, source);
+            let is_partial = overlay::changes_only_workers(&alone, &draft.name, source);
             let standalone = (!is_partial).then_some(alone);
             merged.into_iter().chain(standalone).find_map(|file| Self::divide(file, &names, source))
         })
@@ -94,17 +92,17 @@ impl OwnServices {
 
         let profiles = file.profiles(source);
         own.sort_by_key(|service| SiteRank::of(service, &profiles));
-        if is_for_development(source, &file, own.first()?) {
+        if is_for_development(&file, own.first()?) {
             return None;
         }
         Some(Self { file, own, others })
     }
 
     /// The build of the project's image, if the file has one.
-    pub(crate) fn build(&self, source: &Source<'_>) -> Option<OwnBuild> {
+    pub(crate) fn build(&self) -> Option<OwnBuild> {
         self.own.iter().find_map(|service| {
             let context = built_paths(&self.file, service)?.context;
-            let arguments = own_variables::build_arguments(source, &self.file, service);
+            let arguments = own_variables::build_arguments(&self.file, service);
             Some(OwnBuild { context, stage: service.text(&["build", "target"], &self.file.scope), arguments })
         })
     }
@@ -295,21 +293,20 @@ fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
 }
 
 /// True for a mount of the project's source.
-fn is_source_mount(source: &Source<'_>, mount: &MountEntry<'_>) -> bool {
-    let is_variable = source_of(mount.node).is_some_and(|written| written.starts_with('$'));
-    if mount.source.is_empty() || (is_variable && !source.follows(Rule::ResolvedCompose)) {
+fn is_source_mount(mount: &MountEntry<'_>) -> bool {
+    if mount.source.is_empty() {
         return false;
     }
     mount.layer.path(&mount.source).is_some_and(|path| path == "." || path == "src")
 }
 
 /// True if a service mounts the source, or has a stage, a server or an environment for development.
-fn is_for_development(source: &Source<'_>, file: &ComposeFile, service: &Service) -> bool {
+fn is_for_development(file: &ComposeFile, service: &Service) -> bool {
     let text = |path: &[&str]| service.text(path, &file.scope).unwrap_or_default();
     // A server that runs from its checkout mounts it read-only, and starts again after a reboot.
     let restarts = has_word(&text(&["restart"]), "always unless");
     let mounts_source =
-        file.mounts(service).iter().any(|mount| !(restarts && mount.is_read_only) && is_source_mount(source, mount));
+        file.mounts(service).iter().any(|mount| !(restarts && mount.is_read_only) && is_source_mount(mount));
 
     let mut modes = filled(service, &["environment"], &Values::new());
     modes.retain(|name, value| name.ends_with("_ENV") && has_word(value, DEVELOPMENT));

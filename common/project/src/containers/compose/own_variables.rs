@@ -8,7 +8,6 @@ use super::public_env::{self, Values};
 use super::service::Service;
 use super::{is_below, secrets::format_for};
 use crate::containers::docker::choice::{DEVELOPMENT, has_word};
-use crate::plan::rules::Rule;
 use crate::{Source, plan::draft::Draft};
 
 /// Marks a string that depends on a secret or an unset variable.
@@ -38,26 +37,23 @@ pub(super) fn filled(service: &Service, path: &[&str], values: &Values) -> Value
 }
 
 /// The build arguments that suit production. Defaults come before the public values, as in the name of an image.
-pub(super) fn build_arguments(source: &Source<'_>, file: &ComposeFile, service: &Service) -> Values {
+pub(super) fn build_arguments(file: &ComposeFile, service: &Service) -> Values {
     let usable_arguments = |values: &Values| {
         let mut arguments = filled(service, &["build", "args"], values);
         arguments.retain(|name, value| is_usable(name, value));
         arguments
     };
 
-    let mut arguments = Values::new();
-    if source.follows(Rule::ResolvedCompose) {
-        arguments.extend(usable_arguments(&file.public_values));
-    }
+    let mut arguments = usable_arguments(&file.public_values);
     arguments.extend(usable_arguments(&Values::new()));
     arguments
 }
 
 /// Names the build arguments that Docker would take from `.env`, and that get no value from a public file or a setting.
 pub(super) fn name_unset_arguments(source: &Source<'_>, file: &ComposeFile, service: &Service, draft: &mut Draft) {
-    let arguments = build_arguments(source, file, service);
+    let arguments = build_arguments(file, service);
     for (name, template) in service.pairs(&["build", "args"]) {
-        let has_setting = source.existing.is_some_and(|existing| existing.variables.contains_key(&name));
+        let has_setting = source.existing.variables.contains_key(&name);
         if template.is_some() || has_setting || arguments.contains_key(&name) {
             continue;
         }
@@ -151,13 +147,10 @@ pub(super) fn adapt(
         } else if let Some(address) = own_address(&name, &value) {
             draft.guess(reason, &format!("{name} is `{address}`"));
             values.insert(name, address.to_owned());
-        } else if is_own_secret
-            && format_for(&name).is_some()
-            && let Some(existing) = source.existing
-        {
+        } else if is_own_secret && format_for(&name).is_some() {
             // Ciphers refuse a longer key, and frameworks a shorter secret.
             let length = if name.contains("ENCRYPTION") { 32 } else { 64 };
-            crate::needs::generate(existing, &name, length, reason, draft);
+            crate::needs::generate(source.existing, &name, length, reason, draft);
         } else if !value.is_empty() {
             left_out.push(name);
         }

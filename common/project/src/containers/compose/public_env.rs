@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::scope::ENV_FILE;
 use super::service::relative;
 use crate::Source;
-use crate::plan::rules::Rule;
 
 /// The values of variables, by their names.
 pub(super) type Values = BTreeMap<String, String>;
@@ -31,7 +30,7 @@ pub(super) fn parse(source: &Source<'_>, text: &str) -> Values {
 /// True for a file that git does not track, and that is called `.env` or listed in `.gitignore`.
 fn is_private(source: &Source<'_>, path: &str) -> bool {
     if path.rsplit('/').next() == Some(ENV_FILE) {
-        return !(source.follows(Rule::ResolvedCompose) && (source.is_tracked)(path));
+        return !(source.is_tracked)(path);
     }
 
     let gitignore = source.text(".gitignore").unwrap_or_default();

@@ -56,15 +56,15 @@ impl Scope {
     }
 
     pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, DetectionError> {
-        let existing = source.compose.existing.iter();
-        let stored = existing.clone().flat_map(|existing| existing.variables.clone()).filter(|(name, value)| {
+        let variables = &source.existing.variables;
+        let stored = variables.clone().into_iter().filter(|(name, value)| {
             source.compose.follows_settings && !value.is_empty() && !is_secret_name(name) && !value.contains("${{")
         });
 
         Ok(Self {
             stored: stored.collect(),
             local: read_file(source, ENV_FILE)?.unwrap_or_default(),
-            existing: existing.flat_map(|existing| existing.variables.keys().cloned()).collect(),
+            existing: variables.keys().cloned().collect(),
             ..Self::without_files(name)
         })
     }

@@ -79,7 +79,7 @@ impl Translation<'_> {
 
     /// The sites of the running application, which keep their hostnames; none if no site of it is in the file.
     fn running_sites(&self) -> Option<Vec<Site>> {
-        let types = &self.source.compose.existing?.types;
+        let types = &self.source.existing.types;
         let sites = self.running().filter_map(|service| {
             let running = types.get(&service.label())?;
             let ports = self.known_ports(service);

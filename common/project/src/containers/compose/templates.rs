@@ -72,7 +72,7 @@ fn sites(domains: &[Domain]) -> Vec<Site> {
 fn address(domain: Option<&Domain>, key: &str, source: &Source<'_>) -> String {
     let name = domain.map(|domain| label(&domain.service)).filter(|name| {
         if source.compose.public.is_empty() {
-            let running = source.compose.existing.and_then(|existing| existing.types.get(name));
+            let running = source.existing.types.get(name);
             running.is_none_or(|running| running.is_public)
         } else {
             source

@@ -2,7 +2,7 @@
 
 use super::{FILE, chosen_file, is_for_development, read};
 
-use crate::{Approach, DetectionError, Rule, Source, application_directories};
+use crate::{Approach, DetectionError, Source, application_directories};
 
 /// The most Dockerfiles or compose files that are read. Projects with many variants have a dozen.
 pub(crate) const FILES_MAX: usize = 50;
@@ -66,7 +66,7 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, DetectionErr
 
     let is_needed = source.dockerfile.is_some() && !source.has(FILE);
     let is_image = matches!(source.approach, Approach::Best | Approach::Dockerfile);
-    if !is_image || !source.follows(Rule::ContainerFiles) || chosen_file(source).is_some() {
+    if !is_image || chosen_file(source).is_some() {
         return Ok(Vec::new());
     }
 
@@ -116,8 +116,7 @@ fn has_code(source: &Source<'_>, prefix: &str) -> bool {
 /// True if a Dockerfile builds the whole project, unlike that of a proxy or of one of several applications.
 fn copies_project(source: &Source<'_>, file: &str) -> bool {
     let top = file.split_inclusive('/').next().unwrap_or_default();
-    let is_copied = if source.follows(Rule::ImagesWithCode) { has_code } else { has_prefix };
-    let is_code = |path: &String| !path.starts_with(top) && is_copied(source, path);
+    let is_code = |path: &String| !path.starts_with(top) && has_code(source, path);
     let is_inside = |directory: &&str| file.starts_with(&format!("{directory}/"));
     !application_directories(source).iter().any(is_inside)
         && !has_word(file, "caddy nginx postgres proxy traefik")

@@ -1,9 +1,8 @@
 //! An entry for each framework and tool. The more specific entries come first.
 
 use super::Output::{Pages, Server, SinglePage};
-use super::Sign::{Follows, NoPath, NoText, Package, Path, Text};
+use super::Sign::{NoPath, NoText, Package, Path, Text};
 use super::{Framework, Migration, SECRET_LENGTH, Sign, TaskQueue, URL};
-use crate::plan::rules::Rule::{FlaskPackages, FrameworkVariants, Workers};
 
 /// The server of FastAPI. `{app}` is the application, which `python::server` finds.
 pub(crate) const ASGI: &str = "uvicorn {app} --host 0.0.0.0 --port $PORT";
@@ -99,7 +98,7 @@ pub(super) const PYTHON: &[Framework] = &[
     Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastHTML",
-        signs: &[Follows(FrameworkVariants), Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")],
+        signs: &[Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")],
         variables: &[TRUST_ROUTER], output: Some(Server("uvicorn main:app --host 0.0.0.0 --port $PORT")), ..DEFAULT },
     Framework {
         signs: &[
@@ -115,22 +114,22 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("PYTHONPATH=.:src alembic upgrade heads", r"alembic.* upgrade"), ..DEFAULT },
     Framework { name: "Flask-SQLAlchemy",
         signs: &[
-            Follows(FlaskPackages), Package("flask-sqlalchemy"), SQLALCHEMY_CALL,
+            Package("flask-sqlalchemy"), SQLALCHEMY_CALL,
             NoPath(r"^(app|wsgi)(/__init__)?\.py$"),
         ],
         migration: migration(NAMED_FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
     Framework { name: "Flask-SQLAlchemy", signs: &[Package("flask-sqlalchemy"), SQLALCHEMY_CALL],
         migration: migration(FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
 
-    Framework { name: "Celery", signs: &[Follows(Workers), Package("celery")],
+    Framework { name: "Celery", signs: &[Package("celery")],
         queue: Some(TaskQueue::Celery), ..DEFAULT },
-    Framework { name: "RQ", signs: &[Follows(Workers), Package("django-rq|rq")],
+    Framework { name: "RQ", signs: &[Package("django-rq|rq")],
         queue: Some(TaskQueue::Rq), ..DEFAULT },
-    Framework { name: "Django Q", signs: &[Follows(Workers), Package("django-q2|django-q"), Path(MANAGE)],
+    Framework { name: "Django Q", signs: &[Package("django-q2|django-q"), Path(MANAGE)],
         queue: Some(TaskQueue::Unchecked("python {file} qcluster")), ..DEFAULT },
-    Framework { name: "Huey", signs: &[Follows(Workers), Package("huey"), Path(MANAGE)],
+    Framework { name: "Huey", signs: &[Package("huey"), Path(MANAGE)],
         queue: Some(TaskQueue::Unchecked("python {file} run_huey")), ..DEFAULT },
-    Framework { name: "Dramatiq", signs: &[Follows(Workers), Package("django-dramatiq"), Path(MANAGE)],
+    Framework { name: "Dramatiq", signs: &[Package("django-dramatiq"), Path(MANAGE)],
         queue: Some(TaskQueue::Unchecked("python {file} rundramatiq")), ..DEFAULT },
 ];
 
@@ -149,13 +148,13 @@ pub(super) const NODE: &[Framework] = &[
         ],
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
     Framework { name: "SvelteKit",
-        signs: &[Follows(FrameworkVariants), Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")],
+        signs: &[Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")],
         setup: Some(SVELTE_DRIVERS), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
         output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
     Framework { name: "Next.js",
         signs: &[
-            Follows(FrameworkVariants), Package("next"), Text(r"^next\.config\.", NEXT_EXPORT),
+            Package("next"), Text(r"^next\.config\.", NEXT_EXPORT),
             NoText(r"^next\.config\.", CONDITIONAL_OUTPUT),
         ],
         replaces: Some("next start"), output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
@@ -176,20 +175,20 @@ pub(super) const NODE: &[Framework] = &[
         output: Some(Server("node dist/main")), replaces: Some("nest start"), ..DEFAULT },
     // The script `start` of AdonisJS is meant to run in the result of the build.
     Framework { name: "AdonisJS",
-        signs: &[Follows(FrameworkVariants), Package("@adonisjs/core"), Path(r"^bin/server\.ts$")],
+        signs: &[Package("@adonisjs/core"), Path(r"^bin/server\.ts$")],
         finish: Some("mkdir -p build/tmp"), output: Some(Server("node build/bin/server.js")),
         replaces: Some("node bin/server.js"), variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
-    Framework { name: "Strapi", signs: &[Follows(FrameworkVariants), Package("@strapi/strapi")],
+    Framework { name: "Strapi", signs: &[Package("@strapi/strapi")],
         keep: &["public/uploads"],
         secrets: &[
             ("APP_KEYS", SECRET_LENGTH), ("API_TOKEN_SALT", SECRET_LENGTH), ("TRANSFER_TOKEN_SALT", SECRET_LENGTH),
             ("ENCRYPTION_KEY", SECRET_LENGTH),
         ], ..DEFAULT },
     Framework { name: "Lucid",
-        signs: &[Follows(FrameworkVariants), Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
+        signs: &[Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
         migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"),
         ..DEFAULT },
-    Framework { name: "Expo", signs: &[Follows(FrameworkVariants), Package("expo"), Package("react-native-web")],
+    Framework { name: "Expo", signs: &[Package("expo"), Package("react-native-web")],
         replaces: Some("expo start"), output: Some(Pages("dist", "_expo/static", "expo export --platform web")),
         ..DEFAULT },
     // A project for Vercel only exports its application in production.
@@ -221,7 +220,7 @@ pub(super) const NODE: &[Framework] = &[
         development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
     Framework { name: "Angular", signs: &[Package("@angular/cli")],
         development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
-    Framework { name: "Angular", signs: &[Follows(FrameworkVariants), Package("@angular/ssr")],
+    Framework { name: "Angular", signs: &[Package("@angular/ssr")],
         variables: &[
             ("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
             ("NG_TRUST_PROXY_HEADERS", "x-forwarded-host,x-forwarded-port,x-forwarded-proto,x-forwarded-for"),
@@ -305,7 +304,7 @@ pub(super) const RUBY: &[Framework] = &[
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
     Framework { name: "Active Record",
         signs: &[
-            Follows(FrameworkVariants), Path(r"^config/database\.yml$"), Path(r"^bin/rails$"),
+            Path(r"^config/database\.yml$"), Path(r"^bin/rails$"),
             Path(r"^db/\w+_schema\.rb$"),
         ],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
@@ -318,13 +317,13 @@ pub(super) const RUBY: &[Framework] = &[
     Framework { name: "Rack", signs: &[Path(r"^config\.ru$")],
         output: Some(Server("rackup --host 0.0.0.0 --port $PORT")), ..DEFAULT },
 
-    Framework { name: "Sidekiq", signs: &[Follows(Workers), Package("sidekiq")],
+    Framework { name: "Sidekiq", signs: &[Package("sidekiq")],
         queue: Some(TaskQueue::Sidekiq), ..DEFAULT },
-    Framework { name: "Solid Queue", signs: &[Follows(Workers), Package("solid-queue")],
+    Framework { name: "Solid Queue", signs: &[Package("solid-queue")],
         queue: Some(TaskQueue::SolidQueue), ..DEFAULT },
-    Framework { name: "GoodJob", signs: &[Follows(Workers), Package("good-job")],
+    Framework { name: "GoodJob", signs: &[Package("good-job")],
         queue: Some(TaskQueue::GoodJob), ..DEFAULT },
-    Framework { name: "Delayed Job", signs: &[Follows(Workers), Package("delayed-job-active-record")],
+    Framework { name: "Delayed Job", signs: &[Package("delayed-job-active-record")],
         queue: Some(TaskQueue::Unchecked("bundle exec rake jobs:work")), ..DEFAULT },
 ];
 

@@ -12,7 +12,6 @@ use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
 use crate::pattern::pattern;
 use crate::plan::draft::Draft;
-use crate::plan::rules::Rule;
 
 const NPM: &str = "npm";
 const BUN: &str = "bun";
@@ -33,7 +32,6 @@ const INSTALL_SCRIPTS: [&str; 4] = ["preinstall", "install", "postinstall", "pre
 const WITH_DEV_PACKAGES: &str = "env NODE_ENV=development";
 
 /// A package manager.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct PackageManager {
     /// The name of its program.
     pub(super) name: &'static str,
@@ -42,10 +40,6 @@ pub(crate) struct PackageManager {
     version: String,
     /// True if its program is in the `PATH`. Otherwise `npx` fetches it for each command.
     is_installed: bool,
-    /// True to cope with a lock file that is out of date, or that git ignores.
-    is_tolerant: bool,
-    /// True if npm only runs again after a conflict.
-    checks_failure: bool,
     /// True for a workspace of pnpm.
     is_workspace: bool,
 }
@@ -79,15 +73,7 @@ impl PackageManager {
             toolchain::add(source, draft, BUN, version_of(source, package, BUN), FILE);
         }
 
-        Self {
-            name,
-            lock,
-            version,
-            is_installed: has_toolchain || name == NPM,
-            is_tolerant: source.follows(Rule::TolerantInstall),
-            checks_failure: source.follows(Rule::RetryOnlyConflicts),
-            is_workspace,
-        }
+        Self { name, lock, version, is_installed: has_toolchain || name == NPM, is_workspace }
     }
 
     /// The first number of its version.
@@ -116,16 +102,14 @@ impl PackageManager {
         }
     }
 
-    /// The arguments that install the versions in the lock file.
+    /// The arguments that install the versions in the lock file. Where possible, they accept an outdated file.
     fn install_arguments(&self) -> &'static str {
-        match (self.name, self.major(), self.is_tolerant) {
+        match (self.name, self.major()) {
             _ if self.lock.is_none() => "install",
-            ("yarn", Some('2'..), _) => "install --immutable",
-            (NPM, _, false) => "ci",
-            (NPM, _, true) => "install --no-audit",
-            (_, _, false) => "install --frozen-lockfile",
-            ("pnpm", _, true) => "install --no-frozen-lockfile",
-            (_, _, true) => "install",
+            ("yarn", Some('2'..)) => "install --immutable",
+            (NPM, _) => "install --no-audit",
+            ("pnpm", _) => "install --no-frozen-lockfile",
+            _ => "install",
         }
     }
 
@@ -145,12 +129,10 @@ impl PackageManager {
     /// conflict.
     fn with_fallback(&self, arguments: &str) -> String {
         let command = self.command(arguments);
-        if self.name == NPM && self.checks_failure {
+        if self.name == NPM {
             format!(
                 r#"bash -o pipefail -c 'log=$(mktemp); {command} 2>&1 | tee "$log" || {{ grep -qE "E(RESOLVE|USAGE)$" "$log" && {command} --legacy-peer-deps; }}'"#
             )
-        } else if self.name == NPM && self.is_tolerant {
-            format!("sh -c '{command} || {command} --legacy-peer-deps'")
         } else {
             command
         }
@@ -164,8 +146,7 @@ impl PackageManager {
     /// Adds the installation of all packages. They come from the cache until the lock file changes, or for a day if
     /// there is none.
     pub(super) fn add_cached_install(&self, source: &Source<'_>, draft: &mut Draft, package: &Value, reason: &str) {
-        let is_reusable = source.follows(Rule::ReuseBuilds) && has_only_published_packages(package);
-        if self.lock.is_none() && !is_reusable {
+        if self.lock.is_none() && !has_only_published_packages(package) {
             return self.add_install(draft, reason);
         }
         let scripts = self.install_scripts(source, package);
@@ -173,9 +154,7 @@ impl PackageManager {
         // Without a lock file, `cached` restores the one that the installation writes.
         let lock = self.lock.or_else(|| Some(LOCK_FILES.into_iter().find(|(_, name)| *name == self.name)?.0));
         let mut inputs: Vec<String> = lock.into_iter().chain([FILE]).map(str::to_owned).collect();
-        if source.follows(Rule::ReuseBuilds) {
-            inputs.extend(SETTINGS_FILES.into_iter().filter(|file| source.has(file)).map(str::to_owned));
-        }
+        inputs.extend(SETTINGS_FILES.into_iter().filter(|file| source.has(file)).map(str::to_owned));
         // A changed patch does not apply to packages that have its earlier version.
         if scripts.iter().filter_map(|name| script(package, name)).any(|command| command.contains("patch-package")) {
             let patches = source.paths.iter().filter(|path| path.starts_with("patches/"));

@@ -12,7 +12,6 @@ use crate::languages::version::VersionSource;
 use crate::languages::version::declared::{Declared, normalize};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Language};
-use crate::plan::rules::Rule;
 
 pub(super) const VERSION: VersionSource =
     VersionSource { plugin: runtime::NODE, files: &[".nvmrc", ".node-version"], numbers: 1 };
@@ -42,7 +41,6 @@ pub(super) fn toolchain(source: &Source<'_>, draft: &mut Draft, package: &Value)
     let mut declarations = VERSION.declared(source, in_package_file.into_iter().flatten());
 
     if let Some(engine) = text_at(package, "/engines/node")
-        && source.follows(Rule::EnginesFirst)
         && declarations.first().is_some_and(|(text, _)| is_older_than_allowed(text, &engine.0))
     {
         let (text, file) = declarations.remove(0);

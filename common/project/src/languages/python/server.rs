@@ -3,11 +3,11 @@
 use common::launch::quoted;
 use common::manifest::runtime;
 
+use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::frameworks::{self, ASGI};
 use crate::pattern::pattern;
 use crate::plan::draft::IMPORT_CHECK;
-use crate::{Rule, Source};
 
 /// Modules that usually contain the application, the most likely first.
 const APPLICATION_MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
@@ -49,8 +49,6 @@ impl WebServer {
 pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     if let Some(server) = django(source) {
         return Some(server);
-    } else if source.has("manage.py") && !source.follows(Rule::Frameworks) {
-        return None;
     }
 
     let packages = Dependencies::python(source);
@@ -58,9 +56,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     let application = find_application(source)
         .map(|(file, application)| launcher(source, file).unwrap_or_else(|| serve(source, file, &application)));
     application.or_else(|| {
-        if source.follows(Rule::Frameworks)
-            && let Some((command, file)) = frameworks::server(&used)
-        {
+        if let Some((command, file)) = frameworks::server(&used) {
             return Some(WebServer::own(command, file));
         }
 
@@ -72,8 +68,9 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
             .skip_while(|line| !line.contains("__main__"))
             .nth(1)
             .and_then(|line| line.trim().split_once(".run("));
-        let may_serve = source.follows(Rule::OwnStart) && packages.has("flask");
-        if may_serve && let Some((name @ ("app" | "application"), _)) = call {
+        if packages.has("flask")
+            && let Some((name @ ("app" | "application"), _)) = call
+        {
             return Some(serve(source, file, &Application::Wsgi(name.to_owned())));
         }
         Some(WebServer::own(format!("python {file}"), file))
@@ -83,7 +80,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
 /// The script with the name of the application's package. Without it, the application has not been set up.
 fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
     let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
-    let is_launcher = source.follows(Rule::Launchers) && source.text(&script)?.contains("__main__");
+    let is_launcher = source.text(&script)?.contains("__main__");
     is_launcher.then(|| WebServer::own(format!("python {}", quoted(&script)), &script))
 }
 
@@ -96,7 +93,7 @@ pub(crate) fn managed_wsgi(source: &Source<'_>) -> Option<String> {
         .rmatch_indices('/')
         .take(2)
         .map(|(end, _)| format!("{}/wsgi.py", settings.split_at(end).0))
-        .find(|path| source.follows(Rule::OwnStart) && source.has(path))
+        .find(|path| source.has(path))
 }
 
 /// The server of a Django project, which may be in a directory such as `src`.
@@ -104,7 +101,7 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
     let files = source.paths.iter().filter_map(|path| {
         let captures = pattern!(r"^(|\w+/)[^/.]+/wsgi\.py$").captures(path)?;
         let top = captures.get(1)?.as_str();
-        let is_project = source.has(&format!("{top}manage.py")) && (top.is_empty() || source.follows(Rule::Frameworks));
+        let is_project = source.has(&format!("{top}manage.py"));
         is_project.then_some((path, top))
     });
 
@@ -127,12 +124,8 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
 /// Gunicorn listens before its workers have imported the application, so a broken release would look healthy. With
 /// `--preload`, the import comes first, but threads that it starts stay in the master process, which gets no requests.
 fn gunicorn(source: &Source<'_>, file: &str, arguments: &str) -> String {
-    if !source.follows(Rule::ImportInWorkers) {
-        return format!("gunicorn --preload --bind 0.0.0.0:$PORT {arguments}");
-    }
-
     let mut server = format!("exec gunicorn --bind 0.0.0.0:$PORT {arguments}");
-    if source.follows(Rule::SlowVisitors) && !configures_workers(source) {
+    if !configures_workers(source) {
         let option = if patches_with_gevent(source, file) { GEVENT_OPTION.to_owned() } else { threads_option() };
         server = format!("{option} {server}");
     }
@@ -171,9 +164,7 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
         .and_then(|file| source.text(file))
         .is_some_and(|text| ["PORT", "__main__", ".run("].iter().any(|sign| text.contains(sign)));
 
-    let accepts_rare_names = source.follows(Rule::OwnStart);
-    let rare_module = accepts_rare_names.then_some(&"web.py");
-    let modules = APPLICATION_MODULES.iter().chain(&["__init__.py"]).chain(rare_module);
+    let modules = APPLICATION_MODULES.iter().chain(&["__init__.py", "web.py"]);
     let nested = modules.flat_map(|module| {
         source.paths.iter().filter(move |path| {
             let inner = path.strip_prefix("src/").filter(|inner| inner.contains('/')).unwrap_or(path);
@@ -182,24 +173,20 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     });
 
     let mut files = APPLICATION_MODULES.to_vec();
-    let mut packages = None;
-    if source.follows(Rule::Frameworks) {
-        files.extend(SCRIPTS);
-        packages = Some(Dependencies::python(source));
-    }
+    files.extend(SCRIPTS);
     if !has_own_server {
         files.extend(nested.map(String::as_str));
     }
 
+    let packages = Dependencies::python(source);
     files.into_iter().find_map(|file| {
         let text = source.text(file)?;
-        let detected = application(file, &text, packages.as_ref()).or_else(|| {
-            if accepts_rare_names && text.contains("Flask(") && has_factory(&text, "create_application") {
+        let detected = application(file, &text, &packages).or_else(|| {
+            if text.contains("Flask(") && has_factory(&text, "create_application") {
                 return Some(Application::Wsgi("create_application()".to_owned()));
             }
             let (name, _) = text.lines().filter_map(assignment).find(|(_, value)| value.starts_with("create_app("))?;
-            let is_entry = file.ends_with("wsgi.py") && accepts_rare_names;
-            is_entry.then(|| Application::Wsgi(name.to_owned()))
+            file.ends_with("wsgi.py").then(|| Application::Wsgi(name.to_owned()))
         })?;
         Some((file, detected))
     })
@@ -226,21 +213,18 @@ fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServe
     WebServer { command, package, reason: file.to_owned() }
 }
 
-/// The application in a file. With the project's `packages`, it may come from a factory in another file.
-fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Option<Application> {
-    let has = |name| packages.is_some_and(|packages| packages.has(name));
+/// The application in a file. It may come from a factory in another file.
+fn application(file: &str, text: &str, packages: &Dependencies) -> Option<Application> {
     let is_asynchronous = file.ends_with("asgi.py")
         || ["FastAPI(", "Starlette("].iter().any(|class| text.contains(class))
-        || (has("fastapi") && !has("flask") && !file.ends_with("wsgi.py"));
+        || (packages.has("fastapi") && !packages.has("flask") && !file.ends_with("wsgi.py"));
     let named = |name: &str| {
         if is_asynchronous { Application::Asgi(name.to_owned()) } else { Application::Wsgi(name.to_owned()) }
     };
-    let has_framework = is_asynchronous || text.contains("Flask(") || has("flask");
+    let has_framework = is_asynchronous || text.contains("Flask(") || packages.has("flask");
     let is_entry = file.ends_with("sgi.py");
 
-    let is_factory = |function: &str| {
-        function == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(function))
-    };
+    let is_factory = |function: &str| pattern!(r"^(create|make|get|build)_app").is_match(function);
     let created = text.lines().filter_map(assignment).find(|(name, value)| {
         // The function without its module, such as the `Flask` of `flask.Flask(…)`.
         let called = value.split_once('(').and_then(|(called, _)| called.rsplit('.').next());

@@ -4,12 +4,12 @@
 use common::manifest::runtime;
 use common::toolchain::Tool;
 
+use crate::Source;
 use crate::languages::dependencies::{Dependencies, Dependency, included};
 use crate::languages::version::toolchain;
 use crate::pattern::compile;
 use crate::plan::draft::{Draft, Language};
 use crate::platforms::apt;
-use crate::{Rule, Source};
 
 /// The minor version of the Python 3 that the first column below is for.
 const OLDEST_MINOR_VERSION: u32 = 9;
@@ -29,10 +29,9 @@ const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
 ];
 /// Packages without wheels, and the Debian packages that they are compiled with.
 #[rustfmt::skip]
-const LIBRARIES: [(&str, &[&str], Rule); 2] = [
-    ("mysqlclient|mysql|flask-mysqldb", &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
-        Rule::FittedVersions),
-    ("python-ldap|django-auth-ldap", &["libldap-dev", "libsasl2-dev"], Rule::LdapHeaders),
+const LIBRARIES: [(&str, &[&str]); 2] = [
+    ("mysqlclient|mysql|flask-mysqldb", &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"]),
+    ("python-ldap|django-auth-ldap", &["libldap-dev", "libsasl2-dev"]),
 ];
 
 /// A package that accepts later releases of a dependency, but fails with them.
@@ -80,7 +79,7 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
 
 /// Chooses an older Python if the project names none and its packages are older than the newest.
 pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
-    for (names, libraries, _) in LIBRARIES.into_iter().filter(|(.., rule)| source.follows(*rule)) {
+    for (names, libraries) in LIBRARIES {
         if let Some(package) = packages.get(names) {
             for library in libraries {
                 apt::add(library, &package.file, source, draft);

@@ -5,7 +5,6 @@ use common::suggestions::VERSIONS;
 use common::toolchain::{ANY, range};
 
 use crate::pattern::{capture, pattern};
-use crate::plan::{draft::Draft, rules::Rule};
 use crate::platforms::document::Declaration;
 use crate::{Source, toml_text};
 
@@ -45,9 +44,7 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
     let listed = SHARED_FILES.into_iter().filter_map(|file| {
         let text = (source.read)(file)?;
         let in_table = |name| toml_text(&text, &["tools", name, "version"]);
-        if source.follows(Rule::VersionVariables)
-            && let Some(version) = in_table(tool).or_else(|| in_table(alias?))
-        {
+        if let Some(version) = in_table(tool).or_else(|| in_table(alias?)) {
             return Some((version, file));
         }
         let (_, version) =
@@ -65,20 +62,6 @@ pub(crate) fn first<'a>(source: &Source<'_>, tool: &str, files: &[&'a str]) -> O
         .chain(in_own_files(source, files))
         .chain(in_shared_files(source, tool))
         .next()
-}
-
-/// Names a version that only the rules for new applications would read.
-pub(super) fn warn_if_ignored(source: &Source<'_>, tool: &str, files: &[&str], draft: &mut Draft) {
-    let existing = Some(&crate::ExistingApplication::default());
-    if let Some((version, file)) = first(&Source { existing, ..*source }, tool, files)
-        && first(source, tool, files).is_none_or(|(used, _)| used != version)
-        && in_setting(source, tool).is_none()
-    {
-        draft.warn(format!(
-            "{file}: {tool} {version:.40} is ignored, because the application keeps the rules of its first \
-             deployment: `pm env set APP {VERSIONS}={tool}@VERSION` chooses a version"
-        ));
-    }
 }
 
 /// `nodejs 20.1.0` of `asdf`; `node = "20"`, `node = ["20", "18"]` or `node = { version = "20" }` of `mise`.
@@ -113,7 +96,7 @@ pub(crate) fn normalize(declared: &str) -> Option<String> {
 
 /// The version that the application's setting has for a tool.
 pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
-    let setting = source.existing?.variables.get(VERSIONS)?.to_lowercase();
+    let setting = source.existing.variables.get(VERSIONS)?.to_lowercase();
     let (_, version) = setting
         .split(',')
         .filter_map(|entry| entry.trim().split_once([' ', '@', '=']))
@@ -123,10 +106,6 @@ pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'st
 
 /// The version in a variable such as `NODE_VERSION`: from `render.yaml`, or else from `nixpacks.toml`.
 pub(super) fn in_variables(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
-    if !source.follows(Rule::VersionVariables) {
-        return None;
-    }
-
     let name = format!("{}_VERSION", tool.to_uppercase());
     let nixpacks_path = format!("variables.NIXPACKS_{}", name.replace("JAVA", "JDK"));
     ["render.yaml", "nixpacks.toml"].into_iter().find_map(|file| {

@@ -9,7 +9,6 @@ use super::Product;
 use crate::needs::Survey;
 use crate::needs::variables::{Variable, Variables};
 use crate::pattern::{capture, compile, pattern};
-use crate::plan::rules::Rule;
 
 /// The variables of a database, with their credentials. Names such as `DB_HOST` belong to the main database.
 pub(super) fn templates(
@@ -30,10 +29,7 @@ pub(super) fn templates(
     // Next to the usual name, `GEO_DATABASE_URL` is for something else, unless its example says otherwise.
     let is_second = |name: &str| {
         let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_").is_match(name);
-        survey.source.follows(Rule::CheckedDatabases)
-            && variables.contains_key("DATABASE_URL")
-            && name.ends_with("_DATABASE_URL")
-            && !is_alias
+        variables.contains_key("DATABASE_URL") && name.ends_with("_DATABASE_URL") && !is_alias
     };
     let is_general = |name: &str| is_main && !any_product.is_match(name) && !is_second(name);
 

@@ -75,7 +75,7 @@ struct DatabaseQueue {
 impl DatabaseQueue {
     fn find(&self, survey: &Survey<'_>, equivalent_pattern: &str, draft: &Draft) -> Option<Work> {
         let Adapter { name, place } = adapter(survey)?;
-        if name != self.adapter || background::rails_queue_in_server(survey.source, survey.existing, draft).is_some() {
+        if name != self.adapter || background::rails_queue_in_server(survey.source, draft).is_some() {
             return None;
         }
 

@@ -2,12 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use common::suggestions::PLAN;
-
 use super::{Draft, Keys};
-use crate::Source;
 use crate::pattern::pattern;
-use crate::plan::rules::Rule;
 
 /// The longest name, apart from a number that makes it unique. People type it in `pm cron run`.
 const NAME_MAX_CHARACTERS: usize = 40;
@@ -116,22 +112,13 @@ fn task_of(command: &str) -> Option<&str> {
         .find(|stem| !stem.is_empty() && !launcher.is_match(stem))
 }
 
-/// Makes the names of imported crons unique, and adds their time limits to the plan. Under earlier rules, it gives
-/// them the manifest's defaults instead.
-pub(crate) fn finalize(source: &Source<'_>, draft: &mut Draft) {
-    let has_rule = source.follows(Rule::CronLimits);
-    // If the release does not record its rules, the next deployment would rename the crons again.
-    let keeps_imports = has_rule && draft.env.contains_key(PLAN);
-
+/// Makes the names of imported crons unique, and adds their time limits to the plan.
+pub(crate) fn finalize(draft: &mut Draft) {
     let crons = draft.processes.iter().flat_map(|process| &process.crons);
     let mut used_names: BTreeSet<String> =
         crons.filter_map(|cron| cron.keys.get("name")?.as_str()).map(str::to_owned).collect();
     let mut conclusions = Vec::new();
     for cron in draft.processes.iter_mut().flat_map(|process| &mut process.crons) {
-        if !keeps_imports {
-            cron.imported = None;
-        }
-
         let conclusion = match &mut cron.imported {
             Some(ImportedCron { name, platform }) => {
                 *name = unique_name(name, &mut used_names);
@@ -144,10 +131,8 @@ pub(crate) fn finalize(source: &Source<'_>, draft: &mut Draft) {
         conclusions.push((cron.reason.clone(), conclusion));
     }
 
-    if has_rule {
-        for (place, conclusion) in conclusions {
-            draft.explain(&place, conclusion);
-        }
+    for (place, conclusion) in conclusions {
+        draft.explain(&place, conclusion);
     }
 }
 

@@ -92,6 +92,7 @@ impl Draft {
         for (path, reason) in &member.keep {
             self.keep(&below(&path.to_string()), &below(reason));
         }
+        self.is_observed |= member.is_observed;
         self.needs.generated.extend(member.needs.generated);
         self.needs.required.extend(member.needs.required.into_iter().map(|(name, place)| (name, below(&place))));
         self.needs.hides_its_files |= member.needs.hides_its_files;

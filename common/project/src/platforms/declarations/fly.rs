@@ -8,12 +8,11 @@ use crate::Source;
 use crate::containers::compose::commands::seconds;
 use crate::containers::docker::with_port;
 use crate::plan::draft::{Command, Draft, Process, Program, WEB};
-use crate::plan::rules::Rule;
 use crate::platforms::document::Declaration;
 
 pub(super) const FILE: &str = "fly.toml";
 
-pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
+pub(super) fn add(_source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     root.ignore("app primary_region");
     for (variable, value) in root.texts("env.*") {
         draft.set(&variable.key, value);
@@ -23,30 +22,21 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     }
     accept_dockerfile(root, "build.dockerfile", draft);
 
-    let mut service = root.get("http_service");
+    let service = root.get("http_service");
     if service.or_else(|| root.get("services")).is_none() {
         draft.notice(format!(
             "{FILE} declares no service, but here the application gets a hostname: `pm route access` restricts it"
         ));
     }
 
-    if source.follows(Rule::WholeDeclarations) {
-        service = service.or_else(|| root.all("services").into_iter().find(|service| is_http(service)));
-        add_build_options(root, draft);
-        add_stop(root, draft);
-    } else if root.get("processes").is_some() && !draft.is_image() {
-        // Under earlier rules, even an empty list removes the command of a translated Dockerfile.
-        draft.processes.clear();
-    }
+    let service = service.or_else(|| root.all("services").into_iter().find(|service| is_http(service)));
+    add_build_options(root, draft);
+    add_stop(root, draft);
 
     let declared_port = service.and_then(|service| service.read("internal_port", |port| port.parse().ok()));
     let port: u16 = declared_port.unwrap_or(8080);
     let served_process = service.and_then(|service| service.text("processes"));
     add_processes(root, served_process, port, draft);
-
-    if !source.follows(Rule::PlatformFiles) {
-        return;
-    }
 
     root.ignore("mounts.source");
     for (_, path) in root.texts("mounts.destination") {
@@ -62,8 +52,7 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 /// The stage of the Dockerfile that the file names.
 pub(crate) fn stage(source: &Source<'_>) -> Option<String> {
     let root = Declaration::open(source, FILE).ok()?;
-    let stage = root.text("build.build-target")?.to_lowercase();
-    source.follows(Rule::WholeDeclarations).then_some(stage)
+    root.text("build.build-target").map(str::to_lowercase)
 }
 
 /// True for an entry of `services` that takes web requests, or does not say.

@@ -64,7 +64,7 @@ fn read_variables(source: &Source<'_>, parent: &Declaration, draft: &mut Draft) 
         let Some(name) = name.filter(|name| variable_name(name).is_ok()) else {
             continue;
         };
-        let is_set = source.existing.is_some_and(|existing| existing.variables.contains_key(name));
+        let is_set = source.existing.variables.contains_key(name);
         if !is_set {
             draft.warn(format!("{}: Kamal passes the secret {name}: set it with `pm env set APP {name}`", entry.place));
         }

@@ -11,7 +11,6 @@ use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::plan::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB, label};
-use crate::plan::rules::Rule;
 use crate::platforms::document::Declaration;
 use crate::{Source, needs};
 
@@ -120,13 +119,12 @@ impl Blueprint<'_> {
 
         // A guess could make a private service public.
         let kind = service.text("type").unwrap_or_default();
-        let is_known_kind = matches!(kind, "web" | "pserv" | "worker" | "cron");
-        let fault = format!("{reason}: `type` must be web, pserv, worker, cron or keyvalue");
-        match (is_known_kind, self.source.follows(Rule::WholeDeclarations)) {
-            (true, true) => restrict_access(service, name, draft),
-            (true, false) => {}
-            (false, true) => draft.refuse(format!("{fault}, in lower case: correct `{kind:.80}`")),
-            (false, false) => draft.warn(format!("{fault}, so `{kind:.80}` counts as a worker")),
+        if matches!(kind, "web" | "pserv" | "worker" | "cron") {
+            restrict_access(service, name, draft);
+        } else {
+            draft.refuse(format!(
+                "{reason}: `type` must be web, pserv, worker, cron or keyvalue, in lower case: correct `{kind:.80}`"
+            ));
         }
 
         let runtime = service.text("runtime").or_else(|| service.text("env"));
@@ -147,7 +145,7 @@ impl Blueprint<'_> {
         let site = command("staticPublishPath").map(|root| Program::Files(root.trim_start_matches("./").to_owned()));
         let mut variables = self.variables(service);
         if let Some(runspec) = service.text("schedule") {
-            let exports = self.take_exports(&mut variables, draft);
+            let exports = Self::take_exports(&mut variables, draft);
             let cron = start.map(|command| Cron {
                 imported: Some(ImportedCron::new(CronPlatform::Render, service.text("name"), command)),
                 ..Cron::new(runspec, CronAction::Shell(format!("{exports}{command}")), reason)
@@ -189,7 +187,7 @@ impl Blueprint<'_> {
 
     /// Turns the plain variables of a cron into the beginning of its command, because a cron shares its environment
     /// with `web`.
-    fn take_exports(&self, variables: &mut Vec<&Declaration>, draft: &mut Draft) -> String {
+    fn take_exports(variables: &mut Vec<&Declaration>, draft: &Draft) -> String {
         let mut exports = Vec::new();
         variables.retain(|variable| {
             let Some((name, value)) = variable.text("key").zip(variable.text("value")) else {
@@ -200,20 +198,15 @@ impl Blueprint<'_> {
                 return true;
             }
 
-            let is_separate = self.source.follows(Rule::WholeDeclarations);
-            if is_separate {
-                exports.push(format!("export {name}={}; ", quoted(value)));
-            } else if draft.env.contains_key(name) {
-                draft.warn(format!("{FILE}: a cron's `{name}` replaces that of `web`"));
-            }
-            !is_separate
+            exports.push(format!("export {name}={}; ", quoted(value)));
+            false
         });
 
         exports.concat()
     }
 
     fn add_variable(&self, variable: &Declaration, type_name: &str, draft: &mut Draft) {
-        let Some((name, existing)) = variable.text("key").zip(self.source.existing) else {
+        let Some(name) = variable.text("key") else {
             return;
         };
 
@@ -235,8 +228,8 @@ impl Blueprint<'_> {
             let env = owner.map_or(&mut draft.env, |process| &mut process.env);
             env.insert(name.to_owned(), value.to_owned());
         } else if variable.text("generateValue").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            needs::generate(existing, name, SECRET_LENGTH, &variable.place, draft);
-        } else if !existing.variables.contains_key(name)
+            needs::generate(self.source.existing, name, SECRET_LENGTH, &variable.place, draft);
+        } else if !self.source.existing.variables.contains_key(name)
             && !draft.has_variable(name)
             && !draft.needs.generated.contains_key(name)
         {

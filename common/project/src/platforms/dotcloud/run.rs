@@ -48,7 +48,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         process.quantity = process.quantity.or(instances).or(Some(1));
         process.language = language(service);
         process.env.extend(variables(service));
-        if service.kind != ServiceKind::Custom && source.is_recent_cluster() {
+        if service.kind != ServiceKind::Custom {
             process.keys.insert("directory", service.directory.as_str().into());
         }
         add_hooks(service, source, draft, &mut process, index == 0);

@@ -1,7 +1,7 @@
 //! Crons from the files of other platforms, and schedulers or queues inside `web`.
 
 use common::manifest;
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ExistingApplication};
 
 use super::{FLASK, Files, assert_has, check, plan_for};
 use crate::projects::detect_with;
@@ -11,10 +11,6 @@ const RENDER: &str = "services:
   - {type: cron, name: Nightly backup, runtime: python, schedule: '0 3 * * *', startCommand: python backup.py}
 ";
 const SCHEDULED_FLASK: &Files<'_> = &[("requirements.txt", "flask\nAPScheduler==3.10.4\n"), ("app.py", FLASK)];
-
-fn third_plan() -> ExistingApplication {
-    ExistingApplication { generation: Generation::Third, ..ExistingApplication::default() }
-}
 
 fn rails<'a>(path: &'a str, text: &'a str) -> [(&'a str, &'a str); 3] {
     [("Gemfile", "gem 'puma'\n"), ("Procfile", "web: bundle exec puma\n"), (path, text)]
@@ -42,22 +38,13 @@ fn crons_of_dokku_are_named_after_their_commands_and_may_run_for_a_day() {
     let app_json = format!(r#"{{"cron": [{}]}}"#, crons.join(", "));
     let files = [("Procfile", "web: ./serve\n"), ("app.json", app_json.as_str())];
 
-    let project = detect_with(&files, &[], Approach::Best, Some(&ExistingApplication::default())).unwrap();
+    let project = detect_with(&files, &[], Approach::Best, &ExistingApplication::default()).unwrap();
 
     let spec = manifest::parse(&project.manifest).unwrap().spec;
     let crons = &spec.instance_types[0].crons;
     let names: Vec<&str> = crons.iter().map(|cron| cron.name.as_str()).collect();
     assert_eq!(names, commands.map(|(_, name)| name));
     assert!(crons.iter().all(|cron| cron.timeout.duration().as_secs() == 24 * 60 * 60), "{crons:?}");
-}
-
-#[test]
-fn deployed_application_keeps_the_names_of_its_crons_and_its_warm_release() {
-    let files = [("requirements.txt", "apscheduler\n"), ("render.yaml", RENDER)];
-
-    let plan = plan_for(&files, &third_plan());
-
-    assert_has(&plan, &["runspec", "!Nightly", "! timeout:", "!warm"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The plan for a Dockerfile uses the compose file as Docker resolves it, and only an image that has the code.
 
 use common::application::keep::KeptPath;
-use project::{ExistingApplication, ExistingType, Generation};
+use project::{ExistingApplication, ExistingType};
 
 use super::declared::{check_new, new_plan};
 use super::{FLASK, Files, assert_has};
@@ -30,10 +30,6 @@ fn new() -> ExistingApplication {
     ExistingApplication::default()
 }
 
-fn deployed() -> ExistingApplication {
-    ExistingApplication { generation: Generation::Third, ..new() }
-}
-
 /// H5
 #[test]
 fn volume_in_a_variable_is_kept() {
@@ -44,7 +40,7 @@ fn volume_in_a_variable_is_kept() {
 
 #[test]
 fn corrected_volume_neither_drops_nor_hides_data() {
-    let misread = ExistingApplication { volumes: ["/srv/data}".to_owned()].into(), ..deployed() };
+    let misread = ExistingApplication { volumes: ["/srv/data}".to_owned()].into(), ..new() };
     let kept = Some(vec![KeptPath::in_image("/srv/data/uploads/").unwrap()]);
     let keeping = ExistingApplication { kept, ..misread.clone() };
 
@@ -69,7 +65,7 @@ fn setting_chooses_the_profiles_and_running_services_stay() {
 
     check(&[PROFILES], &new(), &["name: web", "!name: worker"]);
     check(&[PROFILES], &ExistingApplication { variables, ..new() }, &["name: web", "name: worker"]);
-    check(&[PROFILES], &ExistingApplication { types, ..deployed() }, &["name: worker"]);
+    check(&[PROFILES], &ExistingApplication { types, ..new() }, &["name: worker"]);
 }
 
 /// H5
@@ -89,12 +85,11 @@ fn env_file_is_private_only_if_git_leaves_it_out() {
 }
 
 #[test]
-fn tracked_main_env_file_changes_no_deployed_application() {
+fn tracked_main_env_file_gives_its_values() {
     let compose = ("compose.yml", "services: {web: {build: ., env_file: .env}}");
     let files = [compose, (".env", "REGION=north"), (".git/index", ".env")];
 
     check(&files, &new(), &["REGION"]);
-    check(&files, &deployed(), &["!REGION"]);
 }
 
 /// H5
@@ -136,7 +131,6 @@ fn build_argument_without_a_value_gets_only_a_public_value() {
     let unset = [r#"!"args""#, "`pm env set My-shop EDITION=VALUE`", "!hunter2"];
 
     check(&tracked, &new(), &[r#""args":{"EDITION":"full"}"#, "id=NPM_TOKEN", "!hunter2"]);
-    check(&tracked, &deployed(), &unset);
     check(&private, &new(), &unset);
 }
 
@@ -189,7 +183,6 @@ fn file_that_only_changes_a_worker_does_not_become_the_site() {
     ];
 
     check(&files, &new(), &["!transcode"]);
-    check(&files, &deployed(), &["transcode"]);
 }
 
 #[test]
@@ -210,6 +203,5 @@ fn ignored_directory_with_an_empty_database_is_a_volume() {
     let ignored = [&tracked[..], &[(".gitignore", "/db/*\n!/db/ledger.empty.db\n")]].concat();
 
     check(&ignored, &new(), &[r#"volumes: ["/opt/ledger/db"]"#]);
-    check(&ignored, &deployed(), &["!volumes:"]);
     check(&tracked, &new(), &["!volumes:"]);
 }

@@ -1,18 +1,14 @@
 //! A project's Dockerfile is found in any folder, and its compose services are its plan.
 
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ExistingApplication};
 
 use super::declared::{check_new, new_plan};
-use super::{FLASK, assert_has, check, plan_for};
+use super::{FLASK, assert_has, check};
 use crate::projects::detect_with;
 
 const IMAGE: &str = "FROM python\nWORKDIR /opt/ledger\nCOPY . .\nCMD serve\n";
 const PACKAGES: (&str, &str) = ("requirements.txt", "flask\npsycopg2\n");
 const APP: (&str, &str) = ("app.py", FLASK);
-
-fn deployed() -> ExistingApplication {
-    ExistingApplication { generation: Generation::Second, ..ExistingApplication::default() }
-}
 
 /// D9
 #[test]
@@ -29,7 +25,6 @@ fn dockerfile_in_a_folder_is_built_or_named() {
     ];
 
     check_new(&files, &[r#"build: {"dockerfile":"docker/dockerfile","target":"release"}"#, r#"volumes: ["/data"]"#]);
-    assert_has(&new_plan(&files, &[], &deployed()), &["gunicorn", "--dockerfile=docker/dockerfile"]);
 }
 
 #[test]
@@ -38,7 +33,7 @@ fn equal_dockerfiles_are_a_choice_and_the_flag_is_never_ignored() {
         [("ops/a.Dockerfile", IMAGE), ("ops/b.Dockerfile", IMAGE), ("api/Dockerfile", IMAGE), ("api/go.mod", "")];
     let detect = |files: &[_], path| {
         let files = [files, &[PACKAGES, APP, ("--dockerfile", path)]].concat();
-        detect_with(&files, &[], Approach::Dockerfile, Some(&ExistingApplication::default()))
+        detect_with(&files, &[], Approach::Dockerfile, &ExistingApplication::default())
     };
 
     assert_eq!(detect(&files, "").unwrap().settings.dockerfile_choices, ["ops/a.Dockerfile", "ops/b.Dockerfile"]);
@@ -115,13 +110,12 @@ fn web_address_does_not_get_the_url_of_the_database() {
     let files = [PACKAGES, ("app.py", &code)];
 
     check(&files, &["is a PostgreSQL", "!FILM_DB_URL"]);
-    assert_has(&plan_for(&files, &deployed()), &["FILM_DB_URL is for a web address"]);
 }
 
 /// The plan or the refusal of a new application with a compose file in a folder.
 fn with_compose(file: &str, text: &str) -> String {
     let files = [("Dockerfile", IMAGE), (file, text)];
-    match detect_with(&files, &[], Approach::Best, Some(&ExistingApplication::default())) {
+    match detect_with(&files, &[], Approach::Best, &ExistingApplication::default()) {
         Ok(project) => project.notices().concat() + &project.manifest,
         Err(reason) => format!("refused: {reason}"),
     }
@@ -157,7 +151,7 @@ fn sample_passwords_and_open_logins_do_not_get_through() {
 
 #[test]
 fn declared_dockerfile_beats_the_remembered_file() {
-    let existing = ExistingApplication { dockerfile: Some("old".to_owned()), ..deployed() };
+    let existing = ExistingApplication { dockerfile: Some("old".to_owned()), ..ExistingApplication::default() };
     let fly = ("fly.toml", "[build]\ndockerfile = 'Dockerfile'");
     let plan = |more: &[_]| {
         let files = [more, &[("old", IMAGE), ("Dockerfile", IMAGE)]].concat();
@@ -167,15 +161,6 @@ fn declared_dockerfile_beats_the_remembered_file() {
     assert_has(&plan(&[]), &[r#""dockerfile":"old""#]);
     assert_has(&plan(&[fly]), &["build: {}"]);
     assert_has(&plan(&[fly, ("--dockerfile", "old")]), &[r#""dockerfile":"old""#, "without --dockerfile"]);
-}
-
-#[test]
-fn flag_without_a_path_does_not_turn_a_deployed_application_into_an_image() {
-    let files = [PACKAGES, APP, ("ops/Dockerfile", IMAGE), ("--dockerfile", "")];
-
-    let project = detect_with(&files, &[], Approach::Dockerfile, Some(&deployed())).unwrap();
-
-    assert_has(&project.manifest, &["gunicorn"]);
 }
 
 /// Checks the plan for a compose file whose only service builds the project, and has these keys.
@@ -227,7 +212,6 @@ fn image_without_its_local_django_settings_gets_a_secret_key() {
     ];
 
     check_new(&files, &["SECRET_KEY is a generated secret", "!DJANGO_SETTINGS_MODULE"]);
-    assert_has(&new_plan(&files, &[], &deployed()), &["!SECRET_KEY"]);
 }
 
 #[test]

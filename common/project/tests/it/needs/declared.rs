@@ -4,7 +4,7 @@ use common::api::runtimes::RuntimeView;
 use common::manifest;
 use project::{Approach, ExistingApplication};
 
-use super::{FLASK, Files, assert_has, check, first_plan};
+use super::{FLASK, Files, assert_has, check};
 use crate::projects::detect_with;
 
 const DOCKERFILE: (&str, &str) = ("Dockerfile", "FROM node:22\nWORKDIR /srv/notes\nCOPY . .\nCMD node main.js\n");
@@ -40,7 +40,7 @@ envVarGroups: [{name: shared, envVars: [{key: REGION, value: north}]}]
 
 /// The manifest and the plan of a new application on a cluster with these runtimes.
 pub(super) fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &ExistingApplication) -> String {
-    let project = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
+    let project = detect_with(files, runtimes, Approach::Best, existing).unwrap();
     let text = &project.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
     format!("{text}\n{}", [project.reasons(), project.notices()].concat().join("\n"))
@@ -64,7 +64,6 @@ fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere()
         &["`web` runs `node main.js`", "is not built as an image, because that takes a node with"],
     );
     check(&files, &["`web` runs `node main.js`", "!is built as an image"]);
-    assert_has(&new_plan(&files, &[], &first_plan()), &["`web` runs `node main.js`"]);
 }
 
 #[test]
@@ -137,7 +136,6 @@ fn render_gives_commands_variables_databases_and_the_disk() {
             "!is not read",
         ],
     );
-    assert_has(&super::plan_for(&files, &first_plan()), &["render.yaml is not read", "!mail.py"]);
 }
 
 #[test]
@@ -189,23 +187,25 @@ fn railway_gives_commands_and_names_what_is_left_out() {
 }
 
 #[test]
-fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
+fn broken_file_is_the_error_if_nothing_else_runs() {
     for (file, cause) in [
         ("render.yaml", "render.yaml:1"),
         ("railway.json", "railway.json is not valid JSON"),
         ("pnpm-workspace.yaml", "pnpm-workspace.yaml:1"),
     ] {
-        let files = [(file, "a: ["), PACKAGE, ("main.js", "")];
+        let files = [(file, "a: ["), PACKAGE];
 
-        let refusal = detect_with(&files[..2], &[], Approach::Best, Some(&ExistingApplication::default())).unwrap_err();
+        let refusal = detect_with(&files, &[], Approach::Best, &ExistingApplication::default()).unwrap_err();
 
         assert_has(&refusal.to_string(), &[cause]);
-
-        let deployed =
-            ExistingApplication { generation: project::Generation::Second, ..ExistingApplication::default() };
-        let plan = super::plan_for(&files, &deployed);
-        assert_has(&plan, &[cause, "`web` runs `node main.js`"]);
     }
+}
+
+#[test]
+fn broken_file_of_a_workspace_is_left_out() {
+    let files = [("pnpm-workspace.yaml", "a: ["), PACKAGE, ("main.js", "")];
+
+    check(&files, &["pnpm-workspace.yaml:1", "`web` runs `node main.js`"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A guess never breaks what would have worked.
 
-use super::{FLASK, assert_has, check, django, first_plan, plan_for};
+use super::{FLASK, assert_has, check, django, plan_for};
 
 /// D6
 #[test]
@@ -26,7 +26,6 @@ fn file_in_an_unknown_directory_is_left_to_the_first_start() {
 
     check(&unknown, &["!stores data"]);
     check(&files("new Database('db.sqlite3')"), &["stores data in `db.sqlite3` (a guess)"]);
-    assert_has(&plan_for(&unknown, &first_plan()), &["stores data in `db.sqlite3`", "PAASMAKER_PLAN: \"on\""]);
 }
 
 /// D7

@@ -1,17 +1,15 @@
 //! The project's own install scripts, when its packages come from the cache (H1).
 
-use super::{assert_has, check, first_plan, plan_for};
+use super::check;
 
 const PACKAGE: (&str, &str) =
     ("package.json", r#"{"scripts": {"prepare": "husky", "postinstall": "patch-package", "start": "node server.js"}}"#);
 const LOCK: (&str, &str) = ("package-lock.json", "{}");
 
 #[test]
-fn scripts_run_again_also_in_the_first_generation() {
-    let plan = plan_for(&[PACKAGE, LOCK], &first_plan());
-
-    assert_has(
-        &plan,
+fn scripts_run_again_with_cached_packages() {
+    check(
+        &[PACKAGE, LOCK],
         &[
             " != true ] || env NODE_ENV=development npm run postinstall",
             " != true ] || env NODE_ENV=development npm run prepare",

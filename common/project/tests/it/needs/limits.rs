@@ -20,7 +20,7 @@ fn plan(files: &Files<'_>) -> Result<DetectedProject, DetectionError> {
         runtimes: &[],
         toolchains: None,
         approach: Approach::LanguageWithPort,
-        existing: Some(&ExistingApplication::default()),
+        existing: &ExistingApplication::default(),
         compose: project::ComposeOptions::default(),
         member: None,
         dockerfile: None,

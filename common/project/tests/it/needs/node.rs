@@ -1,7 +1,6 @@
 //! The plans of new Node.js applications.
 
 use super::{Files, check};
-use crate::projects::launch_command;
 
 /// A `package.json` that starts `server.js`, with these packages and further scripts.
 fn package(names: &str, scripts: &str) -> String {
@@ -281,25 +280,6 @@ fn accounts_with_known_passwords_are_not_created() {
         &[("package.json", &package("pg", "")), ("server.js", "process.env.DATABASE_URL"), tables],
         &["db < ./tables.sql`", "!it creates"],
     );
-}
-
-#[test]
-fn an_application_from_before_plans_keeps_its_command() {
-    for (name, command) in [("@sveltejs/adapter-node", "node build"), ("@astrojs/node", "node server.js")] {
-        let json = format!(r#"{{"dependencies": {{"{name}": "*"}}}}"#);
-        let actual = launch_command(&[("package.json", &json), ("server.js", "")]);
-        assert!(actual.contains(command), "{actual}");
-    }
-}
-
-/// X11
-#[test]
-fn deployed_application_is_warned_about_an_ignored_version() {
-    let files = [("package.json", "{}"), ("index.js", ""), ("mise.toml", "[tools.node]\nversion = '20'")];
-
-    let plan = super::plan_for(&files, &super::first_plan());
-
-    super::assert_has(&plan, &["mise.toml: node 20 is ignored"]);
 }
 
 /// D16

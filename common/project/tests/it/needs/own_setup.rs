@@ -1,15 +1,9 @@
 //! Projects that connect, migrate and start in their own way.
 
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ExistingApplication};
 
-use super::{FLASK, Files, assert_has, check, django, plan_for};
+use super::{FLASK, assert_has, check, django};
 use crate::projects::detect_with;
-
-#[track_caller]
-fn check_deployed(files: &Files<'_>, expected: &[&str]) {
-    let deployed = ExistingApplication { generation: Generation::Second, ..ExistingApplication::default() };
-    assert_has(&plan_for(files, &deployed), expected);
-}
 
 #[test]
 fn variant_of_psycopg2_gets_a_database() {
@@ -17,7 +11,6 @@ fn variant_of_psycopg2_gets_a_database() {
     let files = django("Django\npsycopg2cffi\n", settings);
 
     check(&files, &["is a PostgreSQL"]);
-    check_deployed(&files, &["!is a PostgreSQL"]);
 }
 
 #[test]
@@ -26,7 +19,6 @@ fn code_that_names_pghost_in_a_table_gets_the_variables() {
         [("package.json", r#"{"dependencies": {"pg": "8"}}"#), ("server.js", "const names = {server: 'PGHOST'};\n")];
 
     check(&files, &["PGHOST, PGPASSWORD, PGPORT"]);
-    check_deployed(&files, &["!PGPASSWORD"]);
 }
 
 #[test]
@@ -39,7 +31,6 @@ fn start_with_a_migration_script_gets_no_second_migration() {
     ];
 
     check(&files, &["!migrate:latest"]);
-    check_deployed(&files, &["migrate:latest"]);
 }
 
 #[test]
@@ -51,7 +42,6 @@ fn application_in_wsgi_file_is_preferred_whatever_its_name() {
     ];
 
     check(&files, &["wsgi:shop"]);
-    check_deployed(&files, &["shop.app:create_app()"]);
 }
 
 #[test]
@@ -73,7 +63,6 @@ fn key_that_a_helper_reads_is_generated() {
         let files = django("Django\n", &settings);
 
         check(&files, &["generate SECRET_KEY"]);
-        check_deployed(&files, &["!generate SECRET_KEY"]);
     }
 }
 
@@ -82,7 +71,6 @@ fn ldap_package_gets_its_headers() {
     let files = django("Django\npython-ldap\n", "");
 
     check(&files, &["libldap-dev", "libsasl2-dev"]);
-    check_deployed(&files, &["!libldap-dev"]);
 }
 
 #[test]
@@ -96,7 +84,6 @@ fn imported_application_gets_gunicorn_unless_its_script_does_more() {
         let files = [("requirements.txt", "flask"), ("main.py", &script)];
 
         check(&files, &[expected]);
-        check_deployed(&files, &["python main.py"]);
     }
 }
 
@@ -107,7 +94,6 @@ fn debug_switch_is_not_emptied_if_a_function_parses_it() {
         let files = [("requirements.txt", ""), ("server.py", &code)];
 
         check(&files, &[&format!("DEBUG is `{off}`")]);
-        check_deployed(&files, &["DEBUG is ``"]);
     }
 }
 
@@ -124,7 +110,6 @@ fn factory_with_the_long_name_is_found_in_a_web_module() {
     let files = [("requirements.txt", "flask"), ("main.py", "print('a tool')\n"), ("shop/web.py", module)];
 
     check(&files, &["shop.web:create_application()"]);
-    check_deployed(&files, &["!create_application"]);
 }
 
 #[test]
@@ -135,7 +120,6 @@ orders = sqlite3.connect(os.path.join(TEMP_DIR, 'orders.db'))
     let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("store.py", store)];
 
     check(&files, &["store.py:2 puts a database in", "!stores data"]);
-    check_deployed(&files, &["stores data in `shop/orders.db`"]);
 }
 
 fn with_app_json(text: &str) -> Vec<(&str, &str)> {
@@ -149,7 +133,6 @@ fn app_json_does_not_replace_the_values_of_another_platform() {
     files.push(("render.yaml", render));
 
     check(&files, &["indigo", "oval", "!crimson", "value from render.yaml"]);
-    check_deployed(&files, &["crimson", "!indigo"]);
 }
 
 #[test]
@@ -157,7 +140,6 @@ fn app_json_does_not_turn_off_the_checks_of_certificates() {
     let files = with_app_json(r#"{"env": {"NODE_TLS_REJECT_UNAUTHORIZED": "0"}}"#);
 
     check(&files, &["so it is left out", "!UNAUTHORIZED:"]);
-    check_deployed(&files, &["certificates: remove it", "UNAUTHORIZED:"]);
 }
 
 #[test]
@@ -171,7 +153,6 @@ fn address_at_heroku_is_replaced_or_reported() {
         let code = format!("address = os.getenv('{name}')\n");
         let mut files = with_app_json(&text);
 
-        check_deployed(&files, &[value, "an address at Heroku"]);
         files.push(("links.py", &code));
         check(&files, &[expected]);
     }
@@ -183,7 +164,6 @@ fn url_host_with_a_local_url_gets_the_address() {
     let files = django("Django", settings);
 
     check(&files, &["URL_HOST is `${{app.url}}`"]);
-    check_deployed(&files, &["!URL_HOST is"]);
 }
 
 #[test]
@@ -204,7 +184,6 @@ fn server_and_settings_come_from_the_same_django_project() {
     ];
 
     check(&files, &["shop.conf.wsgi", "shop.conf.settings_paasmaker", "shop/conf/settings.py has a fixed SECRET_KEY"]);
-    check_deployed(&files, &["--pythonpath kiosk/"]);
 }
 
 #[test]
@@ -214,7 +193,6 @@ fn postinstall_of_a_python_project_gets_its_packages() {
         let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("package.json", &package)];
 
         check(&files, &[expected, "gunicorn"]);
-        check_deployed(&files, &["!npm install"]);
     }
 }
 
@@ -222,7 +200,7 @@ fn postinstall_of_a_python_project_gets_its_packages() {
 fn notice_about_a_missing_volume_says_that_databases_stay() {
     let files = [("Dockerfile", "FROM busybox\nEXPOSE 80\nCMD httpd -f\n")];
 
-    let project = detect_with(&files, &[], Approach::Dockerfile, Some(&ExistingApplication::default())).unwrap();
+    let project = detect_with(&files, &[], Approach::Dockerfile, &ExistingApplication::default()).unwrap();
 
     assert_has(&project.notices().join("\n"), &["except for the SQLite"]);
 }

@@ -1,6 +1,6 @@
 //! A declaration in the file of another platform is read or named, never dropped.
 
-use project::{Approach, ComposeOptions, ExistingApplication, Generation};
+use project::{Approach, ComposeOptions, ExistingApplication};
 
 use super::{Files, assert_has, check, plan_for};
 use crate::projects::{detect_compose, detect_with};
@@ -10,12 +10,12 @@ const PROCFILE: (&str, &str) = ("Procfile", "web: ./server");
 const PACKAGE: (&str, &str) = ("package.json", r#"{"scripts": {"start": "node a.js", "build": "tsc"}}"#);
 
 fn deployed() -> ExistingApplication {
-    ExistingApplication { generation: Generation::Second, kept: Some(Vec::new()), ..ExistingApplication::default() }
+    ExistingApplication { kept: Some(Vec::new()), ..ExistingApplication::default() }
 }
 
 /// The manifest with its notices, or the refusal.
 fn outcome(files: &Files<'_>, existing: &ExistingApplication) -> String {
-    match detect_with(files, &[], Approach::Best, Some(existing)) {
+    match detect_with(files, &[], Approach::Best, existing) {
         Ok(project) => {
             common::manifest::parse(&project.manifest).unwrap();
             format!("{}{}", project.manifest, project.notices().join("\n"))
@@ -85,20 +85,6 @@ fn broken_file_stops_a_new_application_until_it_is_renamed() {
     check_new(&[IMAGE, ("fly.toml.off", "a: [")], &["!refused"]);
 }
 
-/// B15
-#[test]
-fn broken_file_stops_a_deployed_application_that_has_its_disk_or_variables() {
-    let files = [PROCFILE, ("fly.toml", "[mounts]\ndestination = '/app/uploads'\n[env]\nCOLOR = red")];
-    let mut with_disk = deployed();
-    let mut with_variable = deployed();
-    with_disk.kept = Some(vec!["uploads".to_owned().try_into().unwrap()]);
-    with_variable.manifest_variables.insert("COLOR".to_owned());
-
-    assert_has(&outcome(&files, &with_disk), &["refused: fly.toml:4"]);
-    assert_has(&outcome(&files, &with_variable), &["refused: fly.toml:4"]);
-    assert_has(&outcome(&files, &deployed()), &["!refused", "the file is left out"]);
-}
-
 /// B19
 #[test]
 fn huge_file_is_refused() {
@@ -134,7 +120,6 @@ fn restriction_of_access_is_carried_over_or_refused() {
         &[("index.html", ""), ("netlify.toml", "[[headers]]\nvalues = {Basic-Auth = 'a:hidden'}")],
         &["refused: netlify.toml:2", "!hidden"],
     );
-    assert_has(&outcome(&[IMAGE, office], &deployed()), &["!refused", "restricts access"]);
 }
 
 /// B16
@@ -217,10 +202,9 @@ fn wsgi_application_of_30loops_gets_setuptools_and_keeps_its_uploads_in_later_re
     ];
     let mut running = deployed();
     running.kept = Some(vec!["media".to_owned().try_into().unwrap()]);
-    let options = ComposeOptions { existing: Some(&running), ..ComposeOptions::default() };
 
     let first = plan_for(&files, &ExistingApplication::default());
-    let later = detect_compose(&files, &[], options).unwrap().manifest;
+    let later = detect_compose(&files, &[], &running, ComposeOptions::default()).unwrap().manifest;
 
     assert_has(&first, &["keep: [\"media\"]", "setuptools"]);
     assert_has(&later, &["keep: [\"media\"]"]);
@@ -233,7 +217,6 @@ fn unknown_type_of_a_render_service_does_not_silently_become_a_worker() {
         let files = [project, ("render.yaml", render.as_str())];
 
         check_new(&files, &["refused: render.yaml:1: `type` must be web"]);
-        assert_has(&outcome(&files, &deployed()), &["counts as a worker"]);
     }
 }
 

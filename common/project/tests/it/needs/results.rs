@@ -1,6 +1,6 @@
 //! The build, the program, and the files that the first page needs.
 
-use super::{assert_has, check, django, first_plan, plan_for};
+use super::{check, django, plan_for};
 
 const BUILT_SERVER: &str = "`web` runs the server that the build has made";
 
@@ -14,7 +14,6 @@ fn vite_without_a_page_is_decided_after_the_build() {
         &[package, ("index.html", "")],
         &["the files in `dist` are served", "Finds the site that the build has made"],
     );
-    assert_has(&plan_for(&[package], &first_plan()), &["the files in `dist` are served", "!Finds the site"]);
 }
 
 /// D3
@@ -26,7 +25,6 @@ fn javascript_of_a_python_project_is_built_before_its_files_are_collected() {
     let plan = plan_for(&files, &project::ExistingApplication::default());
 
     assert!(plan.find("npm run build").unwrap() < plan.find("collectstatic").unwrap(), "{plan}");
-    assert_has(&plan_for(&files, &first_plan()), &["!npm"]);
 }
 
 /// D11
@@ -101,7 +99,6 @@ fn manifest_of_django_vite_moves_with_the_static_files() {
         "INSTALLED_APPS = ['django.contrib.staticfiles']\nDJANGO_VITE_MANIFEST_PATH = STATIC_ROOT / 'm.json'\n";
     let files = django("Django", settings);
     check(&files, &["def collected"]);
-    assert_has(&plan_for(&files, &first_plan()), &["!def collected"]);
 }
 
 /// D11
@@ -113,7 +110,6 @@ fn django_serves_its_files_if_their_url_is_computed() {
         let settings = settings(url);
         let files = django("Django", &settings);
         check(&files, &["def static_files", "!served at", "!may lack"]);
-        assert_has(&plan_for(&files, &first_plan()), &["!def static_files", "settings.py:2 computes STATIC_URL"]);
     }
     for url in ["'static/'  # It's fixed.", "env('STATIC_URL', '/static/')"] {
         check(&django("Django", &settings(url)), &["!def static_files", "served at /static"]);

@@ -1,8 +1,8 @@
 //! Buffered uploads for servers that tie a worker to each request, and the threads of Gunicorn.
 
-use project::{Approach, ExistingApplication, Generation};
+use project::{Approach, ExistingApplication};
 
-use super::{FLASK, Files, assert_has, check, plan_for};
+use super::{FLASK, Files, assert_has, check};
 use crate::projects::detect_with;
 
 const PLAIN_FLASK: &Files<'_> = &[("requirements.txt", "flask\n"), ("app.py", FLASK)];
@@ -80,15 +80,8 @@ fn command_or_base_image_of_a_dockerfile_decides_about_uploads() {
     ] {
         let files = [("Dockerfile", dockerfile), ("docker/start.sh", "exec uwsgi app.ini\n")];
 
-        let project = detect_with(&files, &[], Approach::Dockerfile, Some(&ExistingApplication::default())).unwrap();
+        let project = detect_with(&files, &[], Approach::Dockerfile, &ExistingApplication::default()).unwrap();
 
         assert_has(&project.manifest, &[uploads]);
     }
-}
-
-#[test]
-fn older_plan_streams_and_has_no_threads() {
-    let existing = ExistingApplication { generation: Generation::Third, ..ExistingApplication::default() };
-
-    assert_has(&plan_for(PLAIN_FLASK, &existing), &[STREAMS, "!threads"]);
 }

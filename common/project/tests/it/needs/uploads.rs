@@ -1,6 +1,6 @@
 //! Django's uploads are published only if the project serves them to everyone.
 
-use super::{assert_has, check, django, first_plan, plan_for};
+use super::{check, django};
 
 const SETTINGS: &str = "MEDIA_ROOT = BASE_DIR / 'media'\nMEDIA_URL = '/media/'\n";
 const STATIC: &str = "static(settings.MEDIA_URL, document_root=settings.MEDIA_ROOT)";
@@ -25,12 +25,11 @@ fn route_without_a_login_makes_them_public() {
 }
 
 #[test]
-fn view_that_checks_the_visitor_keeps_them_private_in_every_generation() {
+fn view_that_checks_the_visitor_keeps_them_private() {
     let view = "@login_required\ndef payslip(request):\n    return serve(request, 'a', document_root=MEDIA_ROOT)\n";
     let files = project("urlpatterns = [path('payslip', views.payslip)]\n", view);
 
     check(&files, PRIVATE);
-    assert_has(&plan_for(&files, &first_plan()), PRIVATE);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use common::api::runtimes::RuntimeView;
 use common::application::{InstanceTypeSpec, Overlap, VersionSpec};
 use common::manifest::{self, service::REDIS};
 use common::suggestions::SKIP_IN_PREVIEWS;
-use project::{Approach, ComposeOptions, ExistingApplication, ExistingType, Generation};
+use project::{Approach, ComposeOptions, ExistingApplication, ExistingType};
 
 use super::{FLASK, Files, assert_has, check, django, plan_for};
 use crate::projects::{detect_compose, detect_with};
@@ -57,7 +57,7 @@ fn laravel(example: &str) -> [(&str, &str); 7] {
 }
 
 fn spec_of(files: &Files<'_>, approach: Approach) -> VersionSpec {
-    let project = detect_with(files, &[], approach, Some(&ExistingApplication::default())).unwrap();
+    let project = detect_with(files, &[], approach, &ExistingApplication::default()).unwrap();
     let checked = manifest::parse(&project.manifest).unwrap_or_else(|faults| panic!("{faults:?}"));
     assert_eq!(checked.notices, [], "{}", project.manifest);
     checked.spec
@@ -91,15 +91,6 @@ fn celery_gets_a_worker_one_scheduler_and_a_redis() {
         &files,
         &["celery -A shop.celery:app worker", "app beat", "`queue` is a Redis", "CELERY_BROKER_URL: \"{url}\""],
     );
-}
-
-#[test]
-fn deployed_application_gets_no_worker() {
-    let existing = ExistingApplication { generation: Generation::Third, ..ExistingApplication::default() };
-
-    let plan = plan_for(&celery("django\ncelery[redis]\n", CELERY_SETTINGS), &existing);
-
-    assert_has(&plan, &["`cache` is a Redis", "!celery -A"]);
 }
 
 #[test]
@@ -144,7 +135,7 @@ fn without_redis_on_a_node_the_rest_is_deployed() {
     let runtimes = [RuntimeView { plugin: manifest::runtime::PYTHON.to_owned(), version: "3.13".to_owned(), nodes: 1 }];
     let existing = ExistingApplication::default();
 
-    let project = detect_with(&files, &runtimes, Approach::Language, Some(&existing)).unwrap();
+    let project = detect_with(&files, &runtimes, Approach::Language, &existing).unwrap();
 
     assert_eq!(quantities(&manifest::parse(&project.manifest).unwrap().spec), "web=1");
     assert_has(&project.notices().join("\n"), &["app worker", "app beat", "`pm runtime add redis`"]);
@@ -404,9 +395,8 @@ fn worker_that_a_user_has_scaled_gets_no_advice_to_scale_it() {
     let worker = |has_instances| ExistingType { is_public: false, port: None, shares_variables: false, has_instances };
     let types = [("mail".to_owned(), worker(true)), ("reports".to_owned(), worker(false))];
     let existing = ExistingApplication { types: types.into(), ..ExistingApplication::default() };
-    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
 
-    let notices = detect_compose(&files, &[], options).unwrap().notices();
+    let notices = detect_compose(&files, &[], &existing, ComposeOptions::default()).unwrap().notices();
 
     assert_has(&notices.join("\n"), &["`pm scale My-shop reports=1`", "!mail=1"]);
 }

@@ -174,13 +174,9 @@ fn javascript_in_a_subdirectory_of_a_python_project_is_built() {
 fn nx_without_scripts_is_refused() {
     let files = [("nx.json", "{}"), ("package.json", r#"{"dependencies": {"next": "16"}}"#)];
 
-    let refusal = crate::projects::detect_with(
-        &files,
-        &[],
-        project::Approach::Best,
-        Some(&project::ExistingApplication::default()),
-    )
-    .unwrap_err();
+    let refusal =
+        crate::projects::detect_with(&files, &[], project::Approach::Best, &project::ExistingApplication::default())
+            .unwrap_err();
 
     assert_has(&refusal.to_string(), &["add the scripts `build` and `start`"]);
 }
