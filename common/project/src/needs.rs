@@ -6,7 +6,6 @@
 //! variables. `workers` adds the background work of frameworks.
 
 pub(crate) mod background;
-mod code;
 mod databases;
 mod django;
 mod drivers;
@@ -24,88 +23,18 @@ mod values;
 mod variables;
 mod workers;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeSet;
 
-use common::application::keep::KeptPath;
-use common::manifest::{runtime, variable_name};
+use common::manifest::runtime;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
-use crate::languages::frameworks::{self, UsedFramework};
+use crate::draft::{Draft, Process, Program, generate_secret};
+use crate::evidence::code::Code;
+use crate::evidence::dependencies::Dependencies;
+use crate::evidence::frameworks::{self, UsedFramework};
 use crate::languages::python;
-use crate::needs::code::Code;
-use crate::pattern::pattern;
-use crate::plan::draft::{Draft, Process, Program};
-
-/// The parts of an application that its project need not provide.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExistingApplication {
-    /// The variables that users have set, for it or its workspace. Secrets are empty.
-    pub variables: BTreeMap<String, String>,
-    /// The name of its first service of each plugin.
-    pub services: BTreeMap<String, String>,
-    /// The paths that the application keeps, once it has had a release. From then on, it gets no further databases.
-    pub kept: Option<Vec<KeptPath>>,
-    /// The types of its current release, by their names.
-    pub types: BTreeMap<String, ExistingType>,
-    /// The names of its services.
-    pub databases: BTreeSet<String>,
-    /// The variables that its services set.
-    pub service_variables: BTreeSet<String>,
-    /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
-    pub start_command: Option<String>,
-    /// The path of the Dockerfile that it was last built from, if the project still has that file.
-    pub dockerfile: Option<String>,
-    /// The paths of its images' volumes, except for the paths of `pm keep`.
-    pub volumes: BTreeSet<String>,
-}
-
-impl ExistingApplication {
-    /// True if the application keeps a database of the same name elsewhere, which it has turned out to use instead.
-    pub(crate) fn has_replaced(&self, guess: &Path) -> bool {
-        let kept = self.kept.as_deref().unwrap_or_default();
-        let is_counterpart = |path: &KeptPath| {
-            path.is_database()
-                && path.is_in_image() == guess.is_absolute()
-                && path.path().file_name() == guess.file_name()
-        };
-        kept.iter().all(|path| !guess.starts_with(path.path())) && kept.iter().any(is_counterpart)
-    }
-}
-
-/// A type of an application's current release.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ExistingType {
-    /// True if it has hostnames.
-    pub is_public: bool,
-    /// The port in its own network.
-    pub port: Option<u16>,
-    /// True for a service of a compose file that gets all variables of the application.
-    pub shares_variables: bool,
-    /// True if its number of instances is above zero.
-    pub has_instances: bool,
-}
-
-/// The needs of a project that its manifest cannot express.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
-    /// Secrets for which any random text will do, with its length.
-    pub generated: BTreeMap<String, usize>,
-    /// Variables without which the application cannot start, and that only its user knows. Each has the place that
-    /// reads it.
-    pub required: BTreeMap<String, String>,
-    /// True if the project mentions SQLite, and has no other database and no kept database.
-    pub may_create_database: bool,
-    /// True if it has no database server, and its code cannot be searched, or only suggests a path of SQLite.
-    pub hides_its_files: bool,
-    /// True if the project has templates for pages, so that it should have a home page.
-    pub has_pages: bool,
-    /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
-    pub guessed_paths: BTreeSet<String>,
-    /// The SQLite databases next to the code of an image. They can be kept, but a manifest cannot name them.
-    pub image_databases: Vec<KeptPath>,
-}
+use crate::source::Source;
+use crate::source::existing::ExistingApplication;
 
 /// The location of an application's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,15 +141,6 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
     read_names
 }
 
-/// Asks for a random value of this length, unless the application has one.
-pub(super) fn generate(existing: &ExistingApplication, name: &str, length: usize, place: &str, draft: &mut Draft) {
-    if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
-        draft.explain(place, format!("{name} is a generated secret"));
-        draft.unset(name);
-        draft.needs.generated.insert(name.to_owned(), length);
-    }
-}
-
 /// The language of a project and its packages. An image has no language in the draft.
 fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Dependencies)> {
     type Reader = fn(&Source<'_>) -> Dependencies;
@@ -264,7 +184,7 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
             draft.replace(name, *value);
         }
         for (name, length) in framework.secrets {
-            generate(survey.existing, name, *length, file, draft);
+            generate_secret(survey.existing, name, *length, file, draft);
         }
         if !is_image {
             for path in framework.keep {

@@ -2,15 +2,18 @@
 
 use common::application::image::Capability;
 
-use crate::containers::{built_image, compose, docker, docker::choice};
+use crate::built_image::{self, divio};
+use crate::containers::{compose, docker};
+use crate::draft::{self, Draft, check_names, cron};
+use crate::evidence::dockerfile::{self, choice};
 use crate::languages::static_site::{self, SITES};
-use crate::languages::{
-    deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
-};
+use crate::languages::{deno, dotnet, elixir, go, java, node, php, python, ruby, rust, version};
+use crate::manifest::{self, DetectedProject};
 use crate::needs::{self, background, keep, slow_visitors};
-use crate::plan::draft::{self, Draft, check_names, cron};
-use crate::platforms::{app_json, apt, crontab, declarations, divio, dotcloud, procfile, thirty_loops, vercel};
-use crate::{Approach, DetectedProject, DetectionError, ExistingApplication, Source, application_directories};
+use crate::platforms::{app_json, aptfile, crontab, declarations, dotcloud, procfile, thirty_loops, vercel};
+use crate::source::existing::ExistingApplication;
+use crate::source::{Approach, DetectionError, Source, application_directories};
+use crate::workspaces::{javascript, uv};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -36,12 +39,12 @@ const MANIFEST_HINT: &str = "`pm init` writes a manifest, where you can set the 
 const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
     static_site::add_hugo,
     ruby::add,
-    uv_workspace::add,
+    uv::add,
     python::add,
     php::add,
     go::add,
     java::add,
-    workspace::add,
+    javascript::add,
     node::add,
     deno::add,
     rust::add,
@@ -55,12 +58,12 @@ const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
 /// If no file says how to run the project.
 pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, DetectionError> {
     let best_dockerfiles = choice::best(source)?;
-    let default_file = docker::built_file(source);
+    let default_file = dockerfile::built_file(source);
     let file = best_dockerfiles.first().copied().unwrap_or(&default_file);
 
     let services = built_image::own_services(&source.building(file, None), &mut Draft::new(name));
     let is_declared = services.is_some() || source.dockerfile.is_some_and(|path| !path.is_empty());
-    let is_guess = !is_declared && !best_dockerfiles.is_empty() && file != docker::FILE;
+    let is_guess = !is_declared && !best_dockerfiles.is_empty() && file != dockerfile::FILE;
     let stage = match services.and_then(|services| services.build()) {
         Some(build) => build.stage.map(|stage| stage.to_lowercase()),
         None => choice::production_stage(source, file),
@@ -78,7 +81,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
 
     if source.dockerfile.is_some() && !draft.is_image() {
         draft.warn("--dockerfile is ignored, because the project has no ./Dockerfile".to_owned());
-    } else if let Some(declared) = docker::declared_file(source).filter(|path| path != file) {
+    } else if let Some(declared) = dockerfile::declared_file(source).filter(|path| path != file) {
         draft.warn(format!(
             "another platform's file names {declared}, so deployments without --dockerfile will build that file"
         ));
@@ -92,7 +95,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
         draft.settings.dockerfile_choices = best_dockerfiles.into_iter().map(str::to_owned).collect();
     } else if !draft.is_image() {
         for path in
-            choice::production_dockerfiles(source).into_iter().filter(|path| *path != docker::FILE).take(NAMED_MAX)
+            choice::production_dockerfiles(source).into_iter().filter(|path| *path != dockerfile::FILE).take(NAMED_MAX)
         {
             let flag = format!("--dockerfile={}", common::text::shell_word(path));
             draft.notice(format!("{path} is not used: `pm deploy {flag}` builds it"));
@@ -103,13 +106,13 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
-    Ok(draft.finish(source.existing))
+    Ok(manifest::finish(draft, source.existing))
 }
 
 /// The draft from the files that fit best, once the Dockerfile is chosen.
 fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {
     let has_compose = compose::FILES.iter().any(|file| source.has(file));
-    let has_dockerfile = source.has_anywhere(&docker::built_file(source));
+    let has_dockerfile = source.has_anywhere(&dockerfile::built_file(source));
     let from_compose = || compose::draft(name, source);
     let from_divio = || divio::draft(name, source);
     let from_dockerfile =
@@ -170,7 +173,7 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
     );
     process.keys.extend(port.map(|port| ("port", port.into())));
     draft.processes.push(process);
-    draft.finish(&ExistingApplication::default())
+    manifest::finish(draft, &ExistingApplication::default())
 }
 
 /// Concludes how to run a project on the system of the nodes.
@@ -220,7 +223,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
 
     version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
-    apt::add_aptfile(source, &mut draft);
+    aptfile::add(source, &mut draft);
     name_ignored_configs(source, &mut draft);
 
     if draft.processes.is_empty() {
@@ -270,11 +273,11 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         LANGUAGES.iter().any(|add| add(source, &mut language_draft)) && !language_draft.has_no_processes()
     };
     // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
-    if source.has(docker::FILE) && !docker::is_portable(source) && has_own_server() {
+    if source.has(dockerfile::FILE) && !docker::is_portable(source) && has_own_server() {
         if !built_image::is_expected(source) {
             draft.notice(format!(
                 "{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it",
-                docker::FILE
+                dockerfile::FILE
             ));
         }
         compose::add_databases(source, draft);
@@ -323,7 +326,7 @@ fn no_processes_error(source: &Source<'_>, is_recognised: bool) -> DetectionErro
 
 /// A project with the files of several platforms has probably moved from one to another.
 fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, used_file: &str) {
-    let files = dotcloud::FILES.iter().chain(&compose::FILES).chain(&[thirty_loops::FILE, docker::FILE]).copied();
+    let files = dotcloud::FILES.iter().chain(&compose::FILES).chain(&[thirty_loops::FILE, dockerfile::FILE]).copied();
     for file in files.filter(|file| *file != used_file && source.has(file)) {
         draft.notice(format!("{file} is not read, because {used_file} is used"));
     }

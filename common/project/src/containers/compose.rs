@@ -30,18 +30,16 @@ use common::application::image::Capability;
 use common::launch::quoted;
 use common::manifest::service::POSTGRES;
 use common::manifest::tree::Node;
+use common::pattern::{capture, pattern};
 
-use crate::Source;
-use crate::containers::docker::choice::has_word;
 use crate::containers::docker::{DEFAULT_PORT, with_port};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::database::Database;
-use crate::plan::draft::{Draft, PendingWorkers, Process, Program, WEB};
+use crate::draft::database::Database;
+use crate::draft::{Draft, PendingWorkers, Process, Program, WEB};
+use crate::evidence::dockerfile::choice::has_word;
+use crate::source::Source;
 
-pub use application::ComposeOptions;
 pub(crate) use application::draft;
 pub(crate) use data_directories::{add_volumes, is_below};
-pub use environment::ComposeSettings;
 use file::ComposeFile;
 use public_env::Values;
 use service::Service;

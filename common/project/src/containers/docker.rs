@@ -1,31 +1,24 @@
 //! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
-//! nodes. Others are built as images (`image`).
+//! nodes. Others are built as images (`built_image`).
 
-pub(crate) mod choice;
 mod command;
 mod copy;
-mod file;
 mod layout;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-
-use common::application::image::absolute_path;
 use common::launch::quoted;
 use common::manifest::runtime;
 
-use crate::Source;
+use crate::draft::programs::with_exec;
+use crate::draft::{Draft, Language, Process, Program};
+use crate::evidence::dockerfile::{FILE, is_for_development, start_command};
+use crate::formats::dockerfile::{COPIED_MAX_BYTES, Instruction, Variables, parse_variables, read, shell, variables};
 use crate::languages::version::significant_part;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Draft, Language, Process, Program};
+use crate::source::Source;
 
 pub(crate) use command::with_port;
-use command::{PortCommand, TranslatedRun, shell, translate_run};
-use file::{COPIED_MAX_BYTES, Instruction, Variables, parse_variables, read, variables};
+use command::{PortCommand, TranslatedRun, translate_run};
 use layout::Layout;
 
-pub(crate) const FILE: &str = "Dockerfile";
 /// Official images, each with its runtime and how many numbers of a version matter.
 const OFFICIAL_IMAGES: [(&str, &str, usize); 9] = [
     ("python", runtime::PYTHON, 2),
@@ -121,114 +114,10 @@ pub(crate) fn is_portable(source: &Source<'_>) -> bool {
         && !is_for_development(source)
 }
 
-/// The path of the file to build as an image: the chosen file, the file that another platform names, or `Dockerfile`.
-pub(crate) fn built_file(source: &Source<'_>) -> String {
-    chosen_file(source).unwrap_or_else(|| FILE.to_owned())
-}
-
-/// The Dockerfile that the flag names, or else another platform's file, or else the application's release.
-fn chosen_file(source: &Source<'_>) -> Option<String> {
-    let flag = source.dockerfile.filter(|path| !path.is_empty());
-    let named = flag.map(str::to_owned).or_else(|| declared_file(source));
-    named.or_else(|| source.existing.dockerfile.clone())
-}
-
-/// The Dockerfile that another platform's file names.
-pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
-    let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
-    let files = ["fly.toml", "render.yaml", "railway.json", "railway.toml"];
-
-    files
-        .iter()
-        .filter_map(|file| source.text(file))
-        // With another context, the Dockerfile belongs to a part of the project.
-        .filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text))
-        .find_map(|text| capture(key, &text).map(str::to_owned))
-        .filter(|path| source.has(path))
-}
-
-/// The text of the built file up to the end of the stage to build; empty if there is none.
-pub(crate) fn built_text(source: &Source<'_>) -> String {
-    let file = built_file(source);
-    let next_stage =
-        choice::stages(source, &file).into_iter().skip_while(|stage| Some(stage.name.as_str()) != source.stage).nth(1);
-    let next_line = next_stage.map_or(usize::MAX, |stage| stage.line);
-
-    let text = (source.read)(&file).unwrap_or_default();
-    String::from_iter(text.split_inclusive('\n').take(next_line.saturating_sub(1)))
-}
-
 /// The port of the last `EXPOSE`.
 fn exposed_port(instructions: &[Instruction]) -> Option<&str> {
     let exposed = instructions.iter().rfind(|step| step.name == "EXPOSE")?;
     exposed.rest.split('/').next()
-}
-
-/// The instructions of a Dockerfile's last stage.
-fn last_stage(text: &str) -> Vec<Instruction> {
-    let mut instructions = read(text);
-    let start = instructions.iter().rposition(|step| step.name == "FROM");
-    instructions.split_off(start.unwrap_or_default())
-}
-
-/// True if the file's command is a server for development.
-pub(crate) fn is_for_development(source: &Source<'_>) -> bool {
-    start_command(&last_stage(&built_text(source))).is_some_and(|command| is_development_server(&command.rest))
-}
-
-/// True for a command that starts a server for development.
-pub(crate) fn is_development_server(command: &str) -> bool {
-    let servers = pattern!(r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b");
-    servers.is_match(command)
-}
-
-/// The directory in which the image's command starts; none if the file does not say.
-pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
-    let steps = inherited_arguments(&built_text(source), None, "WORKDIR");
-    let path = PathBuf::from_iter(steps.iter().map(|step| step.trim().trim_matches('"')));
-    absolute_path(Path::new("/").join(path).to_str()?)
-}
-
-/// The arguments of the instruction with this name that counts for the image, such as its `CMD`.
-pub(crate) fn last_arguments(source: &Source<'_>, name: &str) -> Option<String> {
-    inherited_arguments(&built_text(source), None, name).pop()
-}
-
-/// The values of the variables that the image's last stage sets.
-pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
-    last_stage(&built_text(source))
-        .iter()
-        .filter(|instruction| instruction.name == "ENV")
-        .flat_map(|instruction| variables(&instruction.rest))
-        .map(|(_, value)| value)
-        .collect()
-}
-
-/// The arguments of each instruction called `name` in a stage, by default the last, and in the stages that it starts
-/// from.
-fn inherited_arguments(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
-    let mut known_variables = Variables::default();
-    let mut stages = BTreeMap::<String, Vec<String>>::new();
-    let mut stage = String::new();
-
-    for instruction in read(text) {
-        let rest = known_variables.expand(&instruction.rest);
-        match instruction.name.as_str() {
-            "ARG" | "ENV" => known_variables.values.extend(variables(&rest)),
-            "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
-            "FROM" => {
-                let mut words =
-                    rest.split_whitespace().map(str::to_ascii_lowercase).filter(|word| !word.starts_with("--"));
-                let base = words.next().and_then(|base| stages.get(&base)).cloned();
-                stage = words.nth(1).unwrap_or_default();
-                stages.insert(stage.clone(), base.unwrap_or_default());
-            }
-            other if other == name => stages.entry(stage.clone()).or_default().push(rest),
-            _ => {}
-        }
-    }
-
-    stages.remove(&stage).unwrap_or_default()
 }
 
 /// Adds only the command of the last stage, for a project that is built from its language's files.
@@ -327,25 +216,4 @@ fn language(image: &str, line: usize) -> Option<Language> {
     let version = if is_version { significant_part(tag, *numbers) } else { None };
     let version = version.unwrap_or_else(|| runtime::LATEST.to_owned());
     Some(Language::new(plugin, version, &format!("{FILE}:{line}")))
-}
-
-/// The command: the entry point, followed by its default arguments.
-fn start_command(instructions: &[Instruction]) -> Option<Instruction> {
-    let find = |name: &str| instructions.iter().rev().find(|instruction| instruction.name == name);
-    let entry = find("ENTRYPOINT");
-    let command = find("CMD");
-    let text: Vec<String> =
-        [entry, command].into_iter().flatten().map(|instruction| shell(&instruction.rest)).collect();
-    let origin = command.or(entry)?;
-    Some(Instruction { rest: text.join(" "), ..origin.clone() })
-}
-
-/// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
-pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
-    let lists = inherited_arguments(text, target, "VOLUME").join(" ");
-    let mut paths = Vec::from_iter(lists.split([' ', '\t', ',', '[', ']', '"', '\'']).filter_map(absolute_path));
-    paths.retain(|path| !common::application::image::is_disposable(path));
-    paths.sort();
-    paths.dedup();
-    paths
 }

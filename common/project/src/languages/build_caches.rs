@@ -1,11 +1,11 @@
 //! The directories in which frameworks keep what they have compiled, for the next build and not for the release.
 
 use common::launch::quoted;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::evidence::dependencies::Dependencies;
+use crate::source::Source;
 
 /// The npm packages of frameworks, and their caches. Caches of downloaded content, such as Eleventy's, and caches that
 /// need the previous output, such as Gatsby's, would change the result.

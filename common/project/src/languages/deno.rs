@@ -2,9 +2,9 @@
 
 use common::manifest::runtime;
 
-use crate::Source;
+use crate::draft::{Draft, Language, Program};
 use crate::languages::version::{declared, toolchain};
-use crate::plan::draft::{Draft, Language, Program};
+use crate::source::Source;
 
 const CONFIG_FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
 const PROGRAMS: [&str; 4] = ["main.ts", "server.ts", "main.js", "src/main.ts"];

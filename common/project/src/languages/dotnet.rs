@@ -1,11 +1,11 @@
 //! .NET: publishes an ASP.NET Core project into `published`.
 
 use common::launch::quoted;
+use common::pattern::{capture, pattern};
 
-use crate::Source;
+use crate::draft::{Draft, Program};
 use crate::languages::version::{declared, toolchain};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program};
+use crate::source::Source;
 
 /// The file with the version of the SDK.
 const GLOBAL_JSON: &str = "global.json";

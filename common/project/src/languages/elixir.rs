@@ -1,10 +1,11 @@
 //! Elixir: compiles with Mix, and runs Phoenix or the project's own application.
 
-use crate::languages::frameworks::SECRET_LENGTH;
+use common::pattern::{capture, pattern};
+
+use crate::draft::{Draft, Program, generate_secret};
+use crate::evidence::frameworks::SECRET_LENGTH;
 use crate::languages::version::{declared, toolchain};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program};
-use crate::{Source, needs};
+use crate::source::Source;
 
 const MIX_FILE: &str = "mix.exs";
 
@@ -31,7 +32,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
 
     let task = if text.contains("{:phoenix,") {
-        needs::generate(source.existing, "SECRET_KEY_BASE", SECRET_LENGTH, MIX_FILE, draft);
+        generate_secret(source.existing, "SECRET_KEY_BASE", SECRET_LENGTH, MIX_FILE, draft);
         draft.set("PHX_HOST", "${{app.hostname}}");
         "phx.server"
     } else {

@@ -2,10 +2,10 @@
 
 use common::manifest::runtime;
 
-use crate::Source;
+use crate::draft::{Draft, Program};
 use crate::languages::node;
 use crate::languages::version::VersionSource;
-use crate::plan::draft::{Draft, Program};
+use crate::source::Source;
 
 const MODULE_FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest version is used.

@@ -1,13 +1,13 @@
 //! Java: archives built by Maven or Gradle, or classes that need only the standard library.
 
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 use common::toolchain::{Tool, range};
 
-use crate::Source;
+use crate::draft::{Draft, Program};
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::{VersionSource, toolchain};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program};
+use crate::source::Source;
 
 const VERSION_SOURCE: VersionSource = VersionSource { plugin: runtime::JAVA, files: &[".java-version"], numbers: 1 };
 const GRADLE_FILES: [&str; 2] = ["build.gradle", "build.gradle.kts"];

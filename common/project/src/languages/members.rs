@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use common::pattern::pattern;
 use regex::Regex;
 
-use crate::Source;
-use crate::languages::frameworks::URL;
-use crate::pattern::pattern;
-use crate::plan::draft::{Draft, Process, Program, WEB};
+use crate::draft::{Draft, Process, Program, WEB};
+use crate::evidence::frameworks::URL;
+use crate::source::Source;
 
 /// The most applications that run together. More are rarely meant for one deployment.
 const APPLICATIONS_MAX: usize = 8;

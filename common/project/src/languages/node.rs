@@ -9,17 +9,17 @@ use std::collections::BTreeSet;
 
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 use serde_json::Value;
 
 pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
-use crate::Source;
-use crate::languages::dependencies::{Dependencies, keys};
-use crate::languages::frameworks::{self, Output, UsedFramework};
+use crate::draft::{Draft, Program};
+use crate::evidence::dependencies::{Dependencies, keys};
+use crate::evidence::frameworks::{self, Output, UsedFramework};
+use crate::evidence::{dockerfile, netlify};
 use crate::languages::{build_caches, members};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program};
-use crate::platforms::netlify;
+use crate::source::Source;
 
 pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
@@ -156,8 +156,7 @@ fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[UsedFramewo
     } else if !is_published && let Some(name) = START_SCRIPTS.into_iter().find(is_for_production) {
         Some(Start::Script(format!("npm run {name}")))
     } else {
-        let is_alone =
-            crate::application_directories(source).is_empty() && !source.has(crate::containers::docker::FILE);
+        let is_alone = crate::source::application_directories(source).is_empty() && !source.has(dockerfile::FILE);
         (build_may_decide && is_alone).then_some(Start::BuildResult)
     }
 }

@@ -4,16 +4,17 @@ mod wordpress;
 
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 use common::toolchain::Tool;
 use serde_json::Value;
 
-use crate::Source;
-use crate::languages::dependencies::{Dependencies, keys};
+use crate::draft::{Draft, Language, Program};
+use crate::evidence::dependencies::{Dependencies, keys};
+use crate::evidence::frameworks;
+use crate::languages::node;
 use crate::languages::version::declared::Declared;
 use crate::languages::version::{DOCKERFILE, VersionSource, significant_part};
-use crate::languages::{frameworks, node};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Language, Program};
+use crate::source::Source;
 
 const COMPOSER_FILE: &str = "composer.json";
 /// The usual directory of Composer's packages.

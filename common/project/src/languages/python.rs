@@ -5,13 +5,14 @@ mod wheels;
 
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::pattern;
 
-use crate::languages::dependencies::{Dependencies, Dependency, included, requirements_file};
+use crate::draft::{Command, Draft, Program};
+use crate::evidence::dependencies::{Dependencies, Dependency, included, requirements_file};
+use crate::formats::toml::toml_text;
 use crate::languages::node;
 use crate::languages::version::VersionSource;
-use crate::pattern::pattern;
-use crate::plan::draft::{Command, Draft, Program};
-use crate::{Source, toml_text};
+use crate::source::Source;
 
 pub(crate) use server::flask_application;
 

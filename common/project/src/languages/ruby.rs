@@ -1,13 +1,14 @@
 //! Ruby: Bundler's gems, and Rack or Rails.
 
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
+use crate::draft::{Draft, Program};
+use crate::evidence::dependencies::Dependencies;
+use crate::evidence::frameworks;
 use crate::languages::version::VersionSource;
-use crate::languages::{build_caches, frameworks, node};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program};
+use crate::languages::{build_caches, node};
+use crate::source::Source;
 
 const GEMFILE: &str = "Gemfile";
 const LOCK_FILE: &str = "Gemfile.lock";

@@ -2,9 +2,10 @@
 
 use common::launch::quoted;
 
+use crate::draft::{Draft, Program};
+use crate::formats::toml::toml_text;
 use crate::languages::version::{declared, toolchain};
-use crate::plan::draft::{Draft, Program};
-use crate::{Source, toml_text};
+use crate::source::Source;
 
 const CARGO_FILE: &str = "Cargo.toml";
 const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain.toml", "rust-toolchain"];

@@ -2,11 +2,12 @@
 
 use common::manifest::runtime;
 
+use crate::draft::{Draft, Language, Program};
+use crate::evidence::netlify::{NETLIFY, publish_dir};
+use crate::formats::toml::toml_text;
 use crate::languages::version::{declared, toolchain};
 use crate::languages::{build_caches, node};
-use crate::plan::draft::{Draft, Language, Program};
-use crate::platforms::netlify::{NETLIFY, publish_dir};
-use crate::{Source, toml_text};
+use crate::source::Source;
 
 const MKDOCS_FILES: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
 const HUGO_FILES: [&str; 4] = ["hugo.toml", "hugo.yaml", "hugo.json", "config/_default/hugo.toml"];

@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use common::application::image::Capability;
 use common::fetched_language::FetchableLanguage;
 use common::manifest::runtime;
+use common::pattern::{capture, compile};
 use common::toolchain::Tool;
 use common::toolchain::range::{self, Tilde, dotted};
 
 use self::declared::Declared;
-use crate::Source;
-use crate::pattern::{capture, compile};
-use crate::plan::draft::{Draft, Language};
+use crate::draft::{Draft, Language};
+use crate::source::Source;
 
 /// The file whose base image has the version that a project was tested with.
 pub(crate) const DOCKERFILE: &str = "Dockerfile";

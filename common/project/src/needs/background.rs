@@ -3,11 +3,12 @@
 //! The previous release of such a process normally stays warm, where it would keep running tasks with its old code and
 //! settings. A wrong guess only makes a rollback slower, so a library in the list of packages is evidence enough.
 
-use super::code::File;
+use common::pattern::{capture, pattern};
+
 use super::language;
-use crate::Source;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{BackgroundWork, Draft, Process, Program};
+use crate::draft::{BackgroundWork, Draft, Process, Program};
+use crate::evidence::code::File;
+use crate::source::Source;
 
 /// Packages that run their tasks inside the web server.
 const EMBEDDED: [&str; 3] = ["@nestjs/schedule", "flask-apscheduler", "sucker-punch"];

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use common::credentials::default_variables;
 use common::manifest::runtime;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+use common::pattern::{compile, pattern};
 use common::suggestions::QUEUE_SERVICE;
 
 use self::credentials::{templates, url_template};
 use super::django::Settings;
 use super::variables::{Variable, Variables, is_remote};
 use super::{Storage, Survey, environments};
-use crate::pattern::{compile, pattern};
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
 
 /// A kind of database, and the signs of it in a project.
 struct Product {

@@ -6,16 +6,16 @@
 mod uploads;
 
 use common::launch::quoted;
+use common::pattern::{capture, pattern};
 use serde_json::{Map, Value};
 
+use super::Survey;
 use super::values::FIXED_KEY;
 use super::variables::is_remote;
-use super::{Survey, generate};
-use crate::languages::frameworks::SECRET_LENGTH;
+use crate::draft::{Command, Draft, generate_secret};
+use crate::evidence::code::{Code, File, Match, expression};
+use crate::evidence::frameworks::SECRET_LENGTH;
 use crate::languages::python::server::managed_wsgi;
-use crate::needs::code::{Code, File, Match, expression};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Command, Draft};
 
 const SETTINGS_VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER_SOURCE: &str = include_str!("django.py");
@@ -183,7 +183,7 @@ impl Settings {
             .replace("{media}", &media.unwrap_or_default());
         text.extend([MISSING_KEY, PATH_OBJECTS]);
         if self.files.find(pattern!("SECRET_KEY")).is_none() {
-            generate(survey.existing, "SECRET_KEY", SECRET_LENGTH, &file.path, draft);
+            generate_secret(survey.existing, "SECRET_KEY", SECRET_LENGTH, &file.path, draft);
         }
 
         if self.files.find(pattern!("DJANGO_VITE")).is_some() {

@@ -2,12 +2,12 @@
 //! plan says that none is added.
 
 use common::manifest::service::{MYSQL, POSTGRES};
+use common::pattern::{compile, pattern};
 
 use super::databases::connection::report;
-use crate::Source;
-use crate::pattern::{compile, pattern};
-use crate::plan::draft::database::Database;
-use crate::plan::draft::{Command, Draft};
+use crate::draft::database::Database;
+use crate::draft::{Command, Draft};
+use crate::source::Source;
 
 /// The files that list packages, or that call PHP's own drivers.
 const FILES: &str = concat!(

@@ -4,12 +4,12 @@
 //! makes that the entry for production, and points it at the cluster's database.
 
 use common::launch::quoted;
+use common::pattern::pattern;
 
 use super::variables::is_remote;
 use super::{Storage, Survey};
-use crate::needs::code::{File, literals};
-use crate::pattern::pattern;
-use crate::plan::draft::{Command, Draft};
+use crate::draft::{Command, Draft};
+use crate::evidence::code::{File, literals};
 
 /// Finds the configuration file, unless it has production settings that must be preserved.
 pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File> {

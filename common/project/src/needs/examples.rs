@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use common::credentials::default_variables;
 use common::manifest::variable_name;
 
-use super::ExistingApplication;
 use super::variables::{examples, read_file};
-use crate::Source;
+use crate::draft::Draft;
 use crate::languages::members::EXAMPLE_FILE;
-use crate::plan::draft::Draft;
+use crate::source::Source;
+use crate::source::existing::ExistingApplication;
 
 /// The most variables of a file that the plan names. Laravel's example has about fifty.
 const NAMED_MAX: usize = 60;

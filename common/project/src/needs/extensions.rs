@@ -3,7 +3,7 @@
 use common::manifest::service::POSTGRES;
 
 use super::{Storage, Survey};
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
 
 /// Each extension, with the packages that only work with it.
 const EXTENSIONS: [(&str, &str); 2] = [("postgis", "activerecord-postgis-adapter|geoalchemy2"), ("vector", "pgvector")];

@@ -1,13 +1,13 @@
 //! Finds the SQLite databases and the uploads that a project writes, and keeps them.
 
 use common::launch::quoted;
+use common::pattern::{capture, pattern};
 
 use super::variables::{Variable, Variables};
 use super::{Storage, Survey};
-use crate::needs::code::{File, Match, expression};
+use crate::draft::Draft;
+use crate::evidence::code::{File, Match, expression};
 use crate::needs::keep::is_database;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::Draft;
 use common::application::keep::KeptPath;
 
 /// The most places with the path of a database that are followed.
@@ -54,10 +54,10 @@ pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
 }
 
 /// True if only the first start can show where a project has its database.
-pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
+pub(super) fn are_hidden(source: &crate::source::Source<'_>, draft: &Draft) -> bool {
     let build_files = "go.mod Cargo.toml pom.xml build.gradle build.gradle.kts mix.exs";
     let is_compiled = build_files.split(' ').any(|file| source.has(file));
-    let is_guess = |(path, place): &(KeptPath, String)| path.is_database() && crate::plan::draft::plan::is_guess(place);
+    let is_guess = |(path, place): &(KeptPath, String)| path.is_database() && crate::draft::is_guess(place);
     is_compiled || draft.tools.contains_key("dotnet") || draft.keep.iter().any(is_guess)
 }
 

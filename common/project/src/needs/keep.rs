@@ -3,9 +3,9 @@
 use common::application::keep::SQLITE_EXTENSIONS;
 use serde_json::Value;
 
-use crate::Source;
+use crate::draft::Draft;
 use crate::languages::python::settings_with;
-use crate::plan::draft::Draft;
+use crate::source::Source;
 
 /// A file that identifies an application, and the paths with its data.
 const PATHS_BY_MARKER_FILE: &[(&str, &[&str])] = &[

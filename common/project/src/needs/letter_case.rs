@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::launch::quoted;
+use common::pattern::pattern;
 
 use super::Survey;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
 
 /// The endings that an import can leave out.
 const IMPORT_ENDINGS: [&str; 6] = ["", ".js", ".ts", ".jsx", ".tsx", ".json"];

@@ -2,14 +2,15 @@
 
 use common::launch::quoted;
 use common::manifest::service::POSTGRES;
+use common::pattern::{capture, compile, pattern};
 use serde_json::Value;
 
 use super::{Storage, Survey};
-use crate::languages::dependencies::keys;
-use crate::languages::frameworks::Migration;
+use crate::draft::{Command, Draft, Program};
+use crate::evidence::dependencies::keys;
+use crate::evidence::dockerfile;
+use crate::evidence::frameworks::Migration;
 use crate::languages::node;
-use crate::pattern::{capture, compile, pattern};
-use crate::plan::draft::{Command, Draft, Program};
 
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
@@ -109,7 +110,7 @@ fn describe_manual_migration(survey: &Survey<'_>, package: &Value, command: &Com
 /// The packages for development that a command needs, if the Dockerfile leaves such packages out of the image.
 fn missing_tools<'a>(survey: &Survey<'_>, package: &'a Value, command: &str) -> Vec<&'a str> {
     let omits_tools = pattern!(r"(?m)--omit[= ]dev|--only[= ]prod|--prod(uction)?(=true)?(\s|$)|\.next/standalone");
-    if !omits_tools.is_match(&crate::containers::docker::built_text(survey.source)) {
+    if !omits_tools.is_match(&dockerfile::built_text(survey.source)) {
         return Vec::new();
     }
 
@@ -124,8 +125,7 @@ fn missing_tools<'a>(survey: &Survey<'_>, package: &'a Value, command: &str) -> 
 
 /// True if a compose file says how the image starts, and its entrypoint may run the migrations.
 fn may_migrate(survey: &Survey<'_>, draft: &Draft) -> bool {
-    draft.variables_without_value.is_some()
-        && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
+    draft.variables_without_value.is_some() && dockerfile::built_text(survey.source).contains("ENTRYPOINT")
 }
 
 /// The commands of the processes, with the scripts and shell files that they call.
@@ -135,7 +135,7 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         .iter()
         .filter_map(|process| match &process.program {
             Program::Shell(command) => Some(command.clone()),
-            Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
+            Program::Image(_) => Some(dockerfile::built_text(survey.source)),
             Program::Files(_) | Program::Pages(_) => None,
         })
         .collect();

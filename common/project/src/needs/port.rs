@@ -1,10 +1,11 @@
 //! Gives a program the port that it listens on, if it does not read `PORT`.
 
+use common::pattern::{capture, pattern};
+
 use super::Survey;
 use super::variables::Variables;
-use crate::languages::frameworks;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Program, WEB};
+use crate::draft::{Draft, Program, WEB};
+use crate::evidence::frameworks;
 
 /// The most calls that are examined.
 const CALLS_MAX: usize = 20;

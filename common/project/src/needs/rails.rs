@@ -1,9 +1,10 @@
 //! The further databases of Rails, such as those for its cache and its queue, and the key of its credentials.
 
+use common::pattern::{capture, pattern};
+
 use super::{Storage, Survey};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
 
 const DATABASE_FILE: &str = "config/database.yml";
 const MASTER_KEY: &str = "RAILS_MASTER_KEY";

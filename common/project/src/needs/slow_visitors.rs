@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use common::manifest::overrides::BUFFER_UPLOADS_KEY;
+use common::pattern::{capture, pattern};
 use serde_json::Value;
 
-use crate::Source;
-use crate::containers::docker;
+use crate::draft::{Draft, Keys, Program};
+use crate::evidence::dockerfile;
 use crate::languages::python::server::{GUNICORN_THREADS, threads_option};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Keys, Program};
+use crate::source::Source;
 
 /// The most scripts that are read for one command. A container has an entry point and perhaps a start script.
 const SCRIPTS_MAX: usize = 4;
@@ -55,7 +55,7 @@ fn blocking_server(source: &Source<'_>, program: &Program) -> Option<&'static st
         Program::Shell(command) => server_of_command(source, command),
         Program::Image(keys) => server_of_command(source, &image_command(source, keys)).or_else(|| {
             let php_image = pattern!(r"(?im)^FROM\s.*(?:php\S*(?:apache|fpm)|wordpress|frankenphp)");
-            (keys.contains_key("build") && php_image.is_match(&docker::built_text(source))).then_some("PHP")
+            (keys.contains_key("build") && php_image.is_match(&dockerfile::built_text(source))).then_some("PHP")
         }),
     }
 }
@@ -74,7 +74,7 @@ fn image_command(source: &Source<'_>, keys: &Keys) -> String {
     let parts = [("entrypoint", "ENTRYPOINT"), ("launch_command", "CMD")].map(|(key, instruction)| {
         match keys.get(key).and_then(Value::as_str) {
             Some(declared) => declared.to_owned(),
-            None if keys.contains_key("build") => docker::last_arguments(source, instruction).unwrap_or_default(),
+            None if keys.contains_key("build") => dockerfile::last_arguments(source, instruction).unwrap_or_default(),
             None => String::new(),
         }
     });

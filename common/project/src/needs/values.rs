@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 use common::secret::is_secret_name;
 
+use super::Survey;
 use super::variables::{Variable, Variables, examples, is_remote};
-use super::{Survey, generate};
-use crate::languages::frameworks::{SECRET_LENGTH, URL};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::Draft;
-use crate::plan::draft::cron::VERCEL_SECRET;
+use crate::draft::cron::VERCEL_SECRET;
+use crate::draft::{Draft, generate_secret};
+use crate::evidence::frameworks::{SECRET_LENGTH, URL};
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
@@ -41,7 +41,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         // The first two cases replace the values of a Dockerfile or a compose file, which are for a developer's
         // machine.
         if is_own_secret(name, variable) || is_secret_of_crons(survey, name) {
-            generate(survey.existing, name, SECRET_LENGTH, &variable.place, draft);
+            generate_secret(survey.existing, name, SECRET_LENGTH, &variable.place, draft);
         } else if let Some(value) = for_production(survey, name, variable) {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);

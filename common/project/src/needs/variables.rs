@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use common::manifest::{runtime, variable_name};
+use common::pattern::{capture, pattern};
 
 use super::Survey;
-use crate::Source;
-use crate::needs::code::{File, Match, expression, literals};
-use crate::pattern::{capture, pattern};
+use crate::evidence::code::{File, Match, expression, literals};
+use crate::source::Source;
 
 /// The file in which Varlock declares variables.
 pub(super) const SCHEMA: &str = ".env.schema";

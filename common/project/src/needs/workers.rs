@@ -11,16 +11,16 @@ mod python;
 mod ruby;
 
 use common::manifest::runtime;
+use common::pattern::{compile, pattern};
 
 use self::broker::{Broker, BrokerState};
 use super::variables::Variables;
 use super::{Survey, slow_visitors};
-use crate::containers::docker;
-use crate::languages::frameworks::{TaskQueue, UsedFramework};
-use crate::pattern::{compile, pattern};
-use crate::plan::draft::cron::{Cron, CronAction};
-use crate::plan::draft::programs::{image_of, program};
-use crate::plan::draft::{Draft, Keys, Process, Program, StopSettings};
+use crate::draft::cron::{Cron, CronAction};
+use crate::draft::programs::{image_of, program};
+use crate::draft::{Draft, Keys, Process, Program, StopSettings};
+use crate::evidence::dockerfile;
+use crate::evidence::frameworks::{TaskQueue, UsedFramework};
 
 /// The most queues that a command names. Large applications have about a dozen.
 const QUEUES_MAX: usize = 30;
@@ -170,7 +170,7 @@ pub(super) fn add(survey: &Survey<'_>, work: Work, draft: &mut Draft) {
 ///
 /// With another platform's file, the types do not share their volumes. With a compose file, that file is the plan.
 fn runs_any_command(survey: &Survey<'_>, draft: &Draft) -> bool {
-    let entry_point = docker::last_arguments(survey.source, "ENTRYPOINT");
+    let entry_point = dockerfile::last_arguments(survey.source, "ENTRYPOINT");
     survey.uses("Rails").is_some()
         && draft.platform_file.is_none()
         && draft.variables_without_value.is_none()

@@ -2,13 +2,14 @@
 
 use common::manifest::service::REDIS;
 
-use crate::languages::frameworks::{SECRET_LENGTH, URL};
+use crate::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
+use crate::draft::database::Database;
+use crate::draft::{Draft, generate_secret, label};
+use crate::evidence::frameworks::{SECRET_LENGTH, URL};
+use crate::formats::document::Declaration;
 use crate::languages::python::settings_with;
-use crate::plan::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
-use crate::plan::draft::database::Database;
-use crate::plan::draft::{Draft, label};
-use crate::platforms::document::Declaration;
-use crate::{Source, needs};
+use crate::platforms::reader;
+use crate::source::Source;
 
 pub(crate) const FILE: &str = "app.json";
 /// Variables that turn off all checks of certificates if they are 0. Heroku's Redis has a self-signed certificate.
@@ -18,7 +19,7 @@ const ADDRESS_WORDS: &str = "APP BASE DOMAIN HOST HOSTNAME NAME PUBLIC ROOT SERV
 
 /// Adds the content of the file, if it exists.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    Declaration::apply(source, FILE, read, draft);
+    reader::apply(source, FILE, read, draft);
 }
 
 fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
@@ -62,7 +63,7 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         let value = declared.read("", |text| (!declared.is_item).then_some(text));
 
         if variable.text("generator") == Some("secret") {
-            needs::generate(existing, name, SECRET_LENGTH, place, draft);
+            generate_secret(existing, name, SECRET_LENGTH, place, draft);
         } else if draft.platform_variables.contains(name) {
             let file = draft.platform_file.unwrap_or_default();
             draft.notice(format!("{place}: `{name}` has the value from {file}"));

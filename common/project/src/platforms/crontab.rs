@@ -1,11 +1,11 @@
 //! Crontabs: those that hooks installed on older platforms, and those that nothing installs here.
 
 use common::cron::Schedule;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::pattern::pattern;
-use crate::plan::draft::cron::{Cron, CronAction};
-use crate::plan::draft::{Draft, Process};
+use crate::draft::cron::{Cron, CronAction};
+use crate::draft::{Draft, Process};
+use crate::source::Source;
 
 /// Adds the crons that a hook installs with `crontab FILE`. `base` is the directory in which the hook runs, relative
 /// to the source.

@@ -11,13 +11,14 @@ mod render;
 pub(crate) mod review;
 
 use common::application::image::absolute_path;
+use common::pattern::{capture, pattern};
 use serde_json::{Value, json};
 
-use crate::Source;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::programs::{image_of, program};
-use crate::plan::draft::{Command, Draft};
-use crate::platforms::document::{Declaration, Reader};
+use crate::draft::programs::image_of;
+use crate::draft::{Command, Draft};
+use crate::formats::document::Declaration;
+use crate::platforms::reader::{self, Reader};
+use crate::source::Source;
 
 /// The files in order of precedence, each with its reader.
 const PLATFORMS: [(&str, Reader); 4] = [
@@ -37,7 +38,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         if source.has(file) {
             draft.platform_file = Some(file);
             let earlier_variables = draft.env.clone();
-            Declaration::apply(source, file, read, draft);
+            reader::apply(source, file, read, draft);
 
             let mut declared = draft.env.clone();
             declared.retain(|name, value| earlier_variables.get(name) != Some(&*value));
@@ -50,7 +51,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         kamal::add(source, draft);
     }
     if !draft.is_image() {
-        Declaration::apply(source, nixpacks::FILE, nixpacks::add, draft);
+        reader::apply(source, nixpacks::FILE, nixpacks::add, draft);
     }
 }
 

@@ -13,8 +13,8 @@ mod service;
 
 use common::manifest::parse_foreign;
 
-use crate::plan::draft::{Command, Draft};
-use crate::{DetectionError, Source};
+use crate::draft::{Command, Draft};
+use crate::source::{DetectionError, Source};
 use service::{Service, ServiceKind};
 
 /// The file, its original name, and a name that dotCloud never read, although people used it.

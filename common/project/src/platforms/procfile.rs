@@ -1,11 +1,12 @@
 //! `Procfile`: one process per line, as on Heroku and with foreman.
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
+use common::pattern::pattern;
+
+use crate::draft::programs::with_exec;
+use crate::draft::{Command, Draft, Process, Program, WEB};
+use crate::evidence::dependencies::Dependencies;
 use crate::languages::php;
-use crate::pattern::pattern;
-use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Command, Draft, Process, Program, WEB};
+use crate::source::Source;
 
 pub(crate) const FILE: &str = "Procfile";
 /// The names of release commands, on Heroku and on Divio.

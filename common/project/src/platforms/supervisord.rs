@@ -3,9 +3,9 @@
 use common::launch::quoted;
 use common::version_checks::INSTANCE_TYPES_MAX;
 
-use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Draft, Process, Program, StopSettings};
-use crate::platforms::ini::{self, IniFile};
+use crate::draft::programs::with_exec;
+use crate::draft::{Draft, Process, Program, StopSettings};
+use crate::formats::ini::{self, IniFile};
 
 /// The default number of seconds until a program is killed.
 const DEFAULT_STOP_SECONDS: u32 = 10;

@@ -5,13 +5,13 @@ use common::manifest::runtime;
 use common::suggestions::{LINK_MEDIA, MEDIA};
 use serde_json::json;
 
-use crate::plan::draft::database::Database;
-use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Command, Draft, Language, Process, Program};
+use crate::draft::database::Database;
+use crate::draft::programs::with_exec;
+use crate::draft::{Command, Draft, Language, Process, Program};
+use crate::formats::ini::{self, Entry, IniFile};
 use crate::platforms::crontab;
 use crate::platforms::dotcloud::move_source;
-use crate::platforms::ini::{self, Entry, IniFile};
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 pub(crate) const FILE: &str = "thirty.ini";
 /// The files with the variables, in the formats that programs of that time read.
@@ -100,7 +100,7 @@ impl Configuration {
             let location = format!("{FILE}:{}", entry.line);
             if entry.is("environment", "systempackages") {
                 for package in entry.value.split([',', ' ']).filter(|name| !name.is_empty()) {
-                    crate::platforms::apt::add(package, &location, source, draft);
+                    crate::draft::apt::add(package, &location, source, draft);
                 }
             } else if entry.is("environment", "python_version") {
                 draft.notice(format!(

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use common::cron::Schedule;
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::languages::frameworks::URL;
-use crate::pattern::pattern;
-use crate::plan::draft::cron::{self, Cron, CronAction, VERCEL_SECRET};
-use crate::plan::draft::{Draft, Process, Program};
-use crate::platforms::document::Declaration;
+use crate::draft::cron::{self, Cron, CronAction, VERCEL_SECRET};
+use crate::draft::{Draft, Process, Program};
+use crate::evidence::frameworks::URL;
+use crate::formats::document::Declaration;
+use crate::platforms::reader;
+use crate::source::Source;
 
 pub(crate) const FILE: &str = "vercel.json";
 /// The variable from which [`REQUEST_WITH_SECRET`] takes the application's URL.
@@ -35,7 +36,7 @@ pub(crate) fn has_crons(source: &Source<'_>) -> bool {
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     // The services of a whole compose file run as that file declares them.
     if has_crons(source) && !draft.is_whole_compose {
-        Declaration::apply(source, FILE, add_crons, draft);
+        reader::apply(source, FILE, add_crons, draft);
     }
 }
 

@@ -75,6 +75,22 @@ const PURE: [&str; 4] = ["common", "pacemaker-core", "pacemaker-views", "project
 /// The crates whose subjects form layers: a whole folder counts as one module, and no method hides a call.
 const LAYERED: [&str; 2] = ["pacemaker/core/src/", "pacemaker/views/src/"];
 
+/// The modules of `common/project`, from the bottom up. The header of its `lib.rs` draws them.
+const PROJECT_LAYERS: [&str; 12] = [
+    "source",
+    "formats",
+    "evidence",
+    "draft",
+    "languages",
+    "needs",
+    "workspaces",
+    "containers",
+    "platforms",
+    "built_image",
+    "manifest",
+    "route",
+];
+
 /// A type with more methods has become a place for everything.
 const METHODS_MAX: usize = 100;
 
@@ -519,6 +535,20 @@ fn modules_have_no_import_cycles() {
         );
         keep_cycles(&mut remaining);
         assert!(remaining.is_empty(), "a circle in {name}: {remaining:#?}");
+    }
+}
+
+/// E10. An import through the root of the crate names no layer, so it fails too.
+#[test]
+fn modules_of_project_import_only_lower_layers() {
+    let imports = imports(&sources(), "common/project/src/", &[]);
+
+    assert_eq!(imports.len(), PROJECT_LAYERS.len(), "{:?}", imports.keys());
+    for (position, layer) in PROJECT_LAYERS.iter().enumerate() {
+        let lower_layers = &PROJECT_LAYERS[..position];
+        let refused: Vec<&String> =
+            imports[*layer].iter().filter(|name| !lower_layers.contains(&name.as_str())).collect();
+        assert!(refused.is_empty(), "{layer} must not import {refused:?}");
     }
 }
 

@@ -18,22 +18,11 @@ use super::service::Service;
 use super::templates::Template;
 use super::translation::{Replacements, Translation};
 use super::{FILES, environment, secrets, templates};
-use crate::plan::draft::{Draft, Program, check_names};
-use crate::{DetectionError, Source};
+use crate::draft::{Draft, Program, check_names};
+use crate::source::{DetectionError, Source};
 
 /// The most services: as many as a manifest has types.
 const SERVICES_MAX: usize = 100;
-
-/// The user's choices for a compose file.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ComposeOptions<'a> {
-    /// The public services, each as `SERVICE` or `SERVICE:PORT`; `none` for none.
-    pub public: &'a [String],
-    /// The profiles to enable.
-    pub profiles: &'a [String],
-    /// True if the cluster fills images and lists of arguments from the settings. Otherwise, `.env` fills them here.
-    pub follows_settings: bool,
-}
 
 /// The draft for the compose file of a project.
 pub(crate) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use super::scope::ENV_FILE;
 use super::service::Service;
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::source::DetectionError;
 
 impl Translation<'_> {
     /// The arguments for the manifest. As in Docker, `NAME` stands for `NAME=${NAME}`, unless that variable is unset.

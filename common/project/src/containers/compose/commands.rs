@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 use super::scope::escape;
 use super::service::Service;
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::{Draft, Keys};
+use crate::draft::{Draft, Keys};
+use crate::source::DetectionError;
 
 /// The characters around a reference while a command is split. Unicode leaves them to private use.
 const OPENING_MARK: char = '\u{e000}';

@@ -4,15 +4,15 @@ use std::path::Path;
 
 use common::application::image::{absolute_path, is_disposable};
 use common::application::keep::KeptPath;
+use common::pattern::pattern;
 
 use super::file::ComposeFile;
 use super::mounts::MountEntry;
 use super::product_of;
 use super::service::Service;
-use crate::Source;
-use crate::containers::docker;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::evidence::dockerfile;
+use crate::source::Source;
 
 /// Adds the data directories of the service that runs the project's image, and the variables that point into them.
 pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
@@ -100,5 +100,5 @@ fn data_directory(source: &Source<'_>, mount: &MountEntry<'_>) -> Option<String>
         return None;
     }
 
-    absolute_path(to).filter(|path| Some(path) != docker::working_directory(source).as_ref())
+    absolute_path(to).filter(|path| Some(path) != dockerfile::working_directory(source).as_ref())
 }

@@ -10,9 +10,9 @@ use common::manifest::tree::Node;
 
 use super::service::Service;
 use super::translation::{Replacements, Translation};
-use crate::DetectionError;
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
+use crate::source::DetectionError;
 
 /// An official image that a managed server can replace.
 struct Product {

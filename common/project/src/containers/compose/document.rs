@@ -8,7 +8,7 @@ use common::manifest::{Fault, parse_foreign};
 
 use super::scope::{ENV_FILE, FILE_LIST, Scope, read_file};
 use super::service::{Layer, Service, relative};
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 /// The most files to read, counting repetitions. Real projects have a dozen; this ends cycles.
 const READS_MAX: usize = 200;

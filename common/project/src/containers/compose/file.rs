@@ -12,8 +12,8 @@ use super::mounts::MountEntry;
 use super::public_env::{self, Values};
 use super::scope::{ENV_FILE, PROFILE_LIST, Scope};
 use super::service::{Service, relative};
-use crate::plan::draft::Draft;
-use crate::{DetectionError, Source};
+use crate::draft::Draft;
+use crate::source::{DetectionError, Source};
 
 /// The services of a compose file, and the values for their variables.
 pub(super) struct ComposeFile {

@@ -11,8 +11,8 @@ use serde_json::json;
 use super::scope::{escape, required};
 use super::service::{Layer, Service};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::{Draft, Keys};
+use crate::draft::{Draft, Keys};
+use crate::source::DetectionError;
 
 /// Files of the machine that only set the time zone.
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::service::{COMPLETED, Service, Site};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::{Draft, Keys, Process, label};
+use crate::draft::{Draft, Keys, Process, label};
+use crate::source::DetectionError;
 
 /// The condition of `depends_on` that waits for a health check.
 const HEALTHY_CONDITION: &str = "service_healthy";

@@ -4,9 +4,9 @@ use super::file::ComposeFile;
 use super::scope::FILE_LIST;
 use super::service::{Service, relative};
 use super::{FILES, product_of};
-use crate::Source;
-use crate::containers::docker::choice::{DEVELOPMENT, has_word};
-use crate::plan::draft::database::Database;
+use crate::draft::database::Database;
+use crate::evidence::dockerfile::choice::{DEVELOPMENT, has_word};
+use crate::source::Source;
 
 /// Words in the names of services that are not the site, even if they have a port.
 pub(super) const BACKGROUND_WORDS: &str = "beat celery cron flower migrate migrations scheduler sidekiq worker";

@@ -9,10 +9,11 @@ use super::own_variables::{self, ServiceContext, UNKNOWN, fill, filled};
 use super::public_env::Values;
 use super::service::{Service, relative};
 use super::{FileServices, add_other_images, command, data_directories, overlay, product_of};
-use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
-use crate::containers::docker::{DEFAULT_PORT, FILE, built_file, is_development_server};
-use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB};
-use crate::{MARKER_FILES, Source};
+use crate::containers::docker::DEFAULT_PORT;
+use crate::draft::{Command, Draft, Keys, Process, Program, WEB};
+use crate::evidence::dockerfile::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
+use crate::evidence::dockerfile::{self, FILE, built_file, is_development_server};
+use crate::source::{MARKER_FILES, Source};
 
 /// Words in the names of services that run once.
 const ONE_OFF: &str = "init migrate migration migrations migrator setup";
@@ -277,7 +278,7 @@ fn built_paths(file: &ComposeFile, service: &Service) -> Option<BuildPaths> {
 /// The possible names of the published image: those of the application, its package, its repository and its `WORKDIR`.
 fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
     let texts = MARKER_FILES.map(|file| source.text(file).unwrap_or_default());
-    let text = texts.join("\n") + &crate::containers::docker::built_text(source);
+    let text = texts.join("\n") + &dockerfile::built_text(source);
     let mut lines = Vec::from_iter(text.lines());
     lines.retain(|line| has_word(line, "module name opencontainers repository workdir"));
 

@@ -7,8 +7,9 @@ use super::file::ComposeFile;
 use super::public_env::{self, Values};
 use super::service::Service;
 use super::{is_below, secrets::format_for};
-use crate::containers::docker::choice::{DEVELOPMENT, has_word};
-use crate::{Source, plan::draft::Draft};
+use crate::draft::{Draft, generate_secret};
+use crate::evidence::dockerfile::choice::{DEVELOPMENT, has_word};
+use crate::source::Source;
 
 /// Marks a string that depends on a secret or an unset variable.
 pub(super) const UNKNOWN: char = '\0';
@@ -150,7 +151,7 @@ pub(super) fn adapt(
         } else if is_own_secret && format_for(&name).is_some() {
             // Ciphers refuse a longer key, and frameworks a shorter secret.
             let length = if name.contains("ENCRYPTION") { 32 } else { 64 };
-            crate::needs::generate(source.existing, &name, length, reason, draft);
+            generate_secret(source.existing, &name, length, reason, draft);
         } else if !value.is_empty() {
             left_out.push(name);
         }

@@ -11,9 +11,9 @@ use super::commands::seconds;
 use super::mounts::Mounts;
 use super::service::{Service, relative};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::containers::docker;
-use crate::plan::draft::{Draft, Keys, Process, Program};
+use crate::draft::{Draft, Keys, Process, Program};
+use crate::evidence::dockerfile;
+use crate::source::DetectionError;
 
 /// Keys that cannot work here, and what they would need.
 const UNSUPPORTED_KEYS: [(&str, &str); 7] = [
@@ -188,12 +188,15 @@ impl Translation<'_> {
         let file = field("dockerfile")?;
         let target = field("target")?;
         let is_inline = builder.find(&["build", "dockerfile_inline"]).is_some();
-        let path =
-            if is_inline { None } else { relative(&format!("{context}/{}", file.as_deref().unwrap_or(docker::FILE))) };
+        let path = if is_inline {
+            None
+        } else {
+            relative(&format!("{context}/{}", file.as_deref().unwrap_or(dockerfile::FILE)))
+        };
         let text = path
             .and_then(|path| (self.source.read)(&path))
             .ok_or_else(|| refused("has no Dockerfile in its directory"))?;
-        for path in docker::volumes(&text, target.as_deref()) {
+        for path in dockerfile::volumes(&text, target.as_deref()) {
             if !mounts.files.contains_key(&path) && !mounts.ephemeral.contains(&path) {
                 mounts.volumes.entry(path).or_default();
             }

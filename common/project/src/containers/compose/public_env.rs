@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::scope::ENV_FILE;
 use super::service::relative;
-use crate::Source;
+use crate::source::Source;
 
 /// The values of variables, by their names.
 pub(super) type Values = BTreeMap<String, String>;

@@ -10,7 +10,8 @@ use common::application::image::interpolation::{Interpolated, Part, interpolate,
 use common::manifest::variable_name;
 use common::secret::{SecretFormat, is_secret_name, texts_to_mask};
 
-use crate::{ComposeSettings, DetectionError, Source};
+use crate::draft::settings::ComposeSettings;
+use crate::source::{DetectionError, Source};
 
 /// The file with the values for `${NAME}`.
 pub(super) const ENV_FILE: &str = ".env";

@@ -8,8 +8,8 @@ use common::secret::{SecretFormat, is_secret_name};
 
 use super::scope::Scope;
 use super::service::Service;
-use crate::containers::docker::choice::has_word;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::evidence::dockerfile::choice::has_word;
 
 /// The last words of names for which any random value works, unless the name has one of the [`FOREIGN_WORDS`].
 const RANDOM_ENDINGS: &str = "BASE KEY PASS PASSPHRASE PASSWD PASSWORD PW PWD SALT SECRET TOKEN";

@@ -7,8 +7,8 @@ use common::manifest::tree::{Entry, Node};
 use common::text::join_or;
 
 use super::scope::Scope;
-use crate::ExistingApplication;
-use crate::plan::draft::label;
+use crate::draft::label;
+use crate::source::existing::ExistingApplication;
 
 /// The condition of `depends_on` that waits for the end of a service.
 pub(super) const COMPLETED: &str = "service_completed_successfully";

@@ -5,9 +5,9 @@ use common::application::image::is_http_port;
 
 use super::service::{COMPLETED, Port, Service, Site};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
+use crate::source::DetectionError;
 
 /// The choice that makes no service public.
 const NO_SITE: &str = "none";

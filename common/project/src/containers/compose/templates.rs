@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::scope::Scope;
 use super::service::{Service, Site, SiteParent};
-use crate::plan::draft::label;
-use crate::{DetectionError, Source};
+use crate::draft::label;
+use crate::source::{DetectionError, Source};
 
 /// The parts of a catalog's template that are not variables.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use super::document::Document;
 use super::scope::Scope;
 use super::service::Site;
 use super::templates::Template;
-use crate::Source;
+use crate::source::Source;
 
 /// New templates, by service and variable.
 pub(super) type Replacements = BTreeMap<(String, String), String>;

@@ -1,7 +1,5 @@
 //! Converts the commands of a `Dockerfile`.
 
-use common::launch::quoted;
-
 /// Commands that install packages of the system, which builds cannot change.
 const SYSTEM_COMMANDS: [&str; 8] = ["apt-get", "apt", "apk", "yum", "dnf", "adduser", "useradd", "addgroup"];
 /// Commands that clean up after an installation, or manage users that do not exist here.
@@ -35,14 +33,6 @@ pub(super) fn translate_run(command: &str) -> TranslatedRun {
     TranslatedRun { command: has_effect.then(|| portable.join(" && ")), is_complete: false }
 }
 
-/// A command in either form: a list of words, or a line for a shell.
-pub(super) fn shell(text: &str) -> String {
-    match serde_json::from_str::<Vec<String>>(text) {
-        Ok(words) => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
-        Err(_) => text.to_owned(),
-    }
-}
-
 /// A command in which `$PORT` has replaced its own port.
 pub(crate) struct PortCommand {
     pub(crate) text: String,
@@ -74,6 +64,7 @@ pub(crate) fn with_port(command: &str, port: &str) -> PortCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::formats::dockerfile::shell;
 
     #[test]
     fn system_package_commands_are_dropped() {

@@ -3,8 +3,8 @@
 use common::launch::quoted;
 
 use super::layout::Layout;
-use crate::Source;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::source::Source;
 
 pub(super) fn add(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut Draft, reason: &str) {
     if rest.starts_with("--from") || rest.starts_with("http") {

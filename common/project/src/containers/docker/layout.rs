@@ -2,8 +2,9 @@
 
 use common::launch::quoted;
 
-use super::{FILE, Instruction};
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::evidence::dockerfile::FILE;
+use crate::formats::dockerfile::Instruction;
 
 /// Directories that can contain the package. Others belong to the node.
 const ALLOWED_ROOTS: [&str; 5] = ["/app", "/home/", "/srv/", "/opt/", "/code"];

@@ -1,8 +1,9 @@
 //! Finds the result of a JavaScript build that is committed to the project's repository.
 
+use common::pattern::pattern;
+
 use super::FILE;
-use crate::Source;
-use crate::pattern::pattern;
+use crate::source::Source;
 
 /// The directories that bundlers write to by default.
 const DEFAULT_OUTPUTS: [&str; 3] = ["dist", "build", "out"];

@@ -1,17 +1,17 @@
 //! The package manager of a Node.js project: the manager that it names, or else the manager that wrote its lock file.
 
 use common::launch::quoted;
+use common::pattern::pattern;
 use common::toolchain::ANY;
 use serde_json::Value;
 
 use super::version::dev_engine;
 use super::{FILE, script};
-use crate::Source;
-use crate::languages::dependencies::keys;
+use crate::draft::Draft;
+use crate::evidence::dependencies::keys;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
+use crate::source::Source;
 
 const NPM: &str = "npm";
 const BUN: &str = "bun";

@@ -3,7 +3,7 @@
 use common::launch::quoted;
 
 use super::FILE;
-use crate::plan::draft::{BUILT_SERVER, Draft, Program};
+use crate::draft::{BUILT_SERVER, Draft, Program};
 
 /// Checks that the build has made a site, and moves it to `root` if it is elsewhere.
 pub(super) fn check_site(root: &str, draft: &mut Draft) {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use common::manifest::runtime;
+use common::pattern::{capture, pattern};
 use common::toolchain::{ANY, Tool, range};
 use serde_json::Value;
 
 use super::FILE;
-use crate::Source;
+use crate::draft::{Draft, Language};
 use crate::languages::version::VersionSource;
 use crate::languages::version::declared::{Declared, normalize};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Language};
+use crate::source::Source;
 
 pub(super) const VERSION: VersionSource =
     VersionSource { plugin: runtime::NODE, files: &[".nvmrc", ".node-version"], numbers: 1 };

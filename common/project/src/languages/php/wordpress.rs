@@ -2,9 +2,9 @@
 
 use common::manifest::service::MYSQL;
 
-use crate::Source;
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
+use crate::source::Source;
 
 /// The file that identifies WordPress.
 pub(super) const SAMPLE: &str = "wp-config-sample.php";

@@ -2,12 +2,12 @@
 
 use common::launch::quoted;
 use common::manifest::runtime;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
-use crate::languages::frameworks::{self, ASGI};
-use crate::pattern::pattern;
-use crate::plan::draft::IMPORT_CHECK;
+use crate::draft::IMPORT_CHECK;
+use crate::evidence::dependencies::Dependencies;
+use crate::evidence::frameworks::{self, ASGI};
+use crate::source::Source;
 
 /// Modules that usually contain the application, the most likely first.
 const APPLICATION_MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];

@@ -2,14 +2,13 @@
 //! compiled.
 
 use common::manifest::runtime;
+use common::pattern::compile;
 use common::toolchain::Tool;
 
-use crate::Source;
-use crate::languages::dependencies::{Dependencies, Dependency, included};
+use crate::draft::{Draft, Language, apt};
+use crate::evidence::dependencies::{Dependencies, Dependency, included};
 use crate::languages::version::toolchain;
-use crate::pattern::compile;
-use crate::plan::draft::{Draft, Language};
-use crate::platforms::apt;
+use crate::source::Source;
 
 /// The minor version of the Python 3 that the first column below is for.
 const OLDEST_MINOR_VERSION: u32 = 9;

@@ -1,12 +1,13 @@
 //! The versions that a project declares in files: the files of one tool, and the files of `asdf`, `mise` and SDKMAN.
 
+use common::pattern::{capture, pattern};
 use common::suggestions::VERSIONS;
 
 use common::toolchain::{ANY, range};
 
-use crate::pattern::{capture, pattern};
-use crate::platforms::document::Declaration;
-use crate::{Source, toml_text};
+use crate::formats::document::Declaration;
+use crate::formats::toml::toml_text;
+use crate::source::Source;
 
 /// A version or a range as it is written, and the file that has it.
 pub(crate) type Declared<'a> = (String, &'a str);

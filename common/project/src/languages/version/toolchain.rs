@@ -1,25 +1,13 @@
 //! Adds the tools that come from toolchains to a draft, each with its line for the plan.
 
-use common::time::Timestamp;
-use common::toolchain::{ANY, Tool, ToolSpec, ToolView, range};
+use common::toolchain::{ANY, Tool, ToolSpec, range};
 
 use super::declared::{Declared, in_shared_files, normalize};
-use crate::Source;
-use crate::plan::draft::{Draft, DraftTool};
+use crate::draft::{Draft, DraftTool};
+use crate::source::Source;
 
 /// The languages that a project gets besides its own, if a file of `asdf` or `mise` names them.
 const OTHER_LANGUAGES: [&str; 8] = ["python", "node", "ruby", "go", "java", "rust", "deno", "bun"];
-
-/// The facts about an application whose tools come from toolchains.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Toolchains<'a> {
-    /// The tools of its current release.
-    pub current: &'a [ToolView],
-    /// The versions that a build can fetch, by tool name. Tools whose versions are unknown are left out.
-    pub available: &'a [(String, Vec<Vec<u32>>)],
-    /// The present time, if the nodes' languages are preferred while they are supported.
-    pub prefers_installed_at: Option<Timestamp>,
-}
 
 /// Gives a project a tool in the version that it declares, or else in the default version. `reason` is the file that
 /// needs the tool. Returns false if the nodes' program is to be used.

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use common::manifest::service::{self, MONGODB, POSTGRES, REDIS};
+use common::pattern::pattern;
 
 use super::Product;
+use crate::draft::Draft;
 use crate::needs::Survey;
 use crate::needs::variables::Variables;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
 
 /// Adds the credentials that a project is not seen to read, in the variables that its framework or driver reads itself.
 pub(super) fn complete(survey: &Survey<'_>, product: &Product, env: &mut BTreeMap<String, String>) {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use common::manifest::runtime;
 use common::manifest::service::{MYSQL, POSTGRES, REDIS};
+use common::pattern::{capture, compile, pattern};
 
 use super::Product;
 use crate::needs::Survey;
 use crate::needs::variables::{Variable, Variables};
-use crate::pattern::{capture, compile, pattern};
 
 /// The variables of a database, with their credentials. Names such as `DB_HOST` belong to the main database.
 pub(super) fn templates(

@@ -4,9 +4,10 @@
 //! Django's manual tells a project to serve its uploads to everyone, and to leave that to a web server in production.
 //! Many projects have that line from a template, so it does not count if other code may check who gets a file.
 
-use crate::needs::code::{Code, File, Match};
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
+use common::pattern::pattern;
+
+use crate::draft::Draft;
+use crate::evidence::code::{Code, File, Match};
 
 /// A route in `urls.py` that sends every upload to every visitor.
 struct OpenRoute {

@@ -1,14 +1,14 @@
 //! The server in which a project's tasks wait: asks for a Redis, and checks that the workers will have their broker.
 
 use common::manifest::service::{self, REDIS};
+use common::pattern::pattern;
 use common::suggestions::QUEUE_SERVICE;
 use regex::Regex;
 
 use super::Work;
+use crate::draft::Draft;
 use crate::needs::Survey;
 use crate::needs::variables::{Variable, Variables};
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
 
 /// The address that stands for a Redis in a variable until a service replaces it.
 const PLACEHOLDER_URL: &str = "redis://localhost:6379";

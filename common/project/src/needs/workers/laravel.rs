@@ -1,11 +1,12 @@
 //! Laravel's queue and its scheduler.
 
+use common::pattern::pattern;
+
 use super::broker::Broker;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use crate::draft::Draft;
 use crate::needs::Survey;
 use crate::needs::variables::Variables;
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
 
 const CONNECTION_VARIABLE: &str = "QUEUE_CONNECTION";
 /// The connections whose servers the cluster provides.

@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::broker::Broker;
 use super::{BackgroundProgram, BackgroundRole, Work};
+use crate::draft::Draft;
 use crate::languages::node::{FILE, SCHEDULER_SCRIPTS, WORKER_SCRIPTS, background_script, script, script_words};
 use crate::needs::Survey;
-use crate::plan::draft::Draft;
 
 /// The queues that store their tasks in a Redis.
 const REDIS_QUEUES: &str = "bullmq|bull|bee-queue";

@@ -1,14 +1,14 @@
 //! The workers and schedulers of Celery and RQ.
 
 use common::launch::quoted;
+use common::pattern::{capture, pattern};
 
 use super::broker::Broker;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use crate::draft::Draft;
+use crate::evidence::code::{File, Match};
 use crate::needs::Survey;
-use crate::needs::code::{File, Match};
 use crate::needs::variables::Variables;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::Draft;
 
 /// The processes of a Celery worker. Its own default is one for each core of the node, whatever the memory allows.
 const CELERY_CONCURRENCY: u32 = 2;

@@ -1,10 +1,11 @@
 //! The workers of Sidekiq, Solid Queue and GoodJob. None of them needs a separate process for scheduled jobs.
 
+use common::pattern::pattern;
+
 use super::broker::Broker;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use crate::draft::Draft;
 use crate::needs::{Survey, background};
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
 
 /// The adapter of Active Job in production.
 struct Adapter<'a> {

@@ -3,12 +3,13 @@
 use common::application::StopSignal;
 use serde_json::{Map, Value, json};
 
-use super::{accept_dockerfile, add_disk, image_of, program};
-use crate::Source;
+use super::{accept_dockerfile, add_disk};
 use crate::containers::compose::commands::seconds;
 use crate::containers::docker::with_port;
-use crate::plan::draft::{Command, Draft, Process, Program, WEB};
-use crate::platforms::document::Declaration;
+use crate::draft::programs::{image_of, program};
+use crate::draft::{Command, Draft, Process, Program, WEB};
+use crate::formats::document::Declaration;
+use crate::source::Source;
 
 pub(super) const FILE: &str = "fly.toml";
 

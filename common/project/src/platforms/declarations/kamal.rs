@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use common::manifest::variable_name;
+use common::pattern::pattern;
 
-use super::{add_disk, image_of, program};
-use crate::Source;
-use crate::containers::docker;
-use crate::pattern::pattern;
-use crate::plan::draft::{Draft, Process, WEB, label};
-use crate::platforms::document::Declaration;
+use super::add_disk;
+use crate::draft::programs::{image_of, program};
+use crate::draft::{Draft, Process, WEB, label};
+use crate::evidence::dockerfile;
+use crate::formats::document::Declaration;
+use crate::platforms::reader;
+use crate::source::Source;
 
 const FILE: &str = "config/deploy.yml";
 /// The directory of the code in the image that Rails generates.
@@ -25,7 +27,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let read_file = |path: &str| (source.read)(path).map(|text| without_preparations(&text));
     let source = &Source { read: &read_file, ..*source };
     match Declaration::open(source, FILE) {
-        Ok(_) => Declaration::apply(source, FILE, read, draft),
+        Ok(_) => reader::apply(source, FILE, read, draft),
         Err(fault) => draft.warn(format!("{fault}, so its roles, variables and volumes are left out")),
     }
 }
@@ -130,7 +132,7 @@ fn data_directory(volume: &str) -> Option<&str> {
 }
 
 fn add_volume(source: &Source<'_>, path: &str, place: &str, draft: &mut Draft) {
-    let code_directory = docker::working_directory(source).unwrap_or_else(|| RAILS_DIRECTORY.to_owned());
+    let code_directory = dockerfile::working_directory(source).unwrap_or_else(|| RAILS_DIRECTORY.to_owned());
     let in_project = path.strip_prefix(&format!("{code_directory}/"));
 
     match in_project {

@@ -1,10 +1,10 @@
 //! `nixpacks.toml`: the commands, variables and Debian packages of a language's build.
 
-use super::{add_build, program};
-use crate::Source;
-use crate::plan::draft::{Command, Draft};
-use crate::platforms::apt;
-use crate::platforms::document::Declaration;
+use super::add_build;
+use crate::draft::programs::program;
+use crate::draft::{Command, Draft, apt};
+use crate::formats::document::Declaration;
+use crate::source::Source;
 
 pub(super) const FILE: &str = "nixpacks.toml";
 /// The item of a list that stands for what Nixpacks would have put there.

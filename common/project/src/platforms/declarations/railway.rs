@@ -1,9 +1,10 @@
 //! `railway.json` and `railway.toml`: the commands of one service.
 
-use super::{accept_dockerfile, add_build, add_disk, health, image_of, program};
-use crate::Source;
-use crate::plan::draft::{Command, Draft, Process, WEB};
-use crate::platforms::document::Declaration;
+use super::{accept_dockerfile, add_build, add_disk, health};
+use crate::draft::programs::{image_of, program};
+use crate::draft::{Command, Draft, Process, WEB};
+use crate::formats::document::Declaration;
+use crate::source::Source;
 
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     let file = draft.platform_file.unwrap_or_default();

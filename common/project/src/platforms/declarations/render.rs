@@ -6,13 +6,14 @@ use common::manifest::variable_name;
 use common::network::Network;
 use serde_json::json;
 
-use super::{accept_dockerfile, add_build, add_disk, health, image_of, program};
-use crate::languages::frameworks::{SECRET_LENGTH, URL};
-use crate::plan::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
-use crate::plan::draft::database::Database;
-use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB, label};
-use crate::platforms::document::Declaration;
-use crate::{Source, needs};
+use super::{accept_dockerfile, add_build, add_disk, health};
+use crate::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
+use crate::draft::database::Database;
+use crate::draft::programs::{image_of, program};
+use crate::draft::{Command, Draft, Keys, Process, Program, WEB, generate_secret, label};
+use crate::evidence::frameworks::{SECRET_LENGTH, URL};
+use crate::formats::document::Declaration;
+use crate::source::Source;
 
 pub(super) const FILE: &str = "render.yaml";
 
@@ -228,7 +229,7 @@ impl Blueprint<'_> {
             let env = owner.map_or(&mut draft.env, |process| &mut process.env);
             env.insert(name.to_owned(), value.to_owned());
         } else if variable.text("generateValue").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            needs::generate(self.source.existing, name, SECRET_LENGTH, &variable.place, draft);
+            generate_secret(self.source.existing, name, SECRET_LENGTH, &variable.place, draft);
         } else if !self.source.existing.variables.contains_key(name)
             && !draft.has_variable(name)
             && !draft.needs.generated.contains_key(name)

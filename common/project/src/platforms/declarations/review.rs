@@ -2,11 +2,11 @@
 //! a lost restriction of access, and names the files that were not read.
 
 use super::{PLATFORMS, nixpacks, render};
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::evidence::netlify::NETLIFY;
+use crate::formats::document::Declaration;
 use crate::platforms::app_json;
-use crate::platforms::document::Declaration;
-use crate::platforms::netlify::NETLIFY;
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 /// The successor of Railway's files, which is a program.
 const RAILWAY_CODE: &str = ".railway/railway.ts";

@@ -4,8 +4,8 @@ use common::launch::quoted;
 
 use super::service::{Service, ServiceKind};
 use super::{in_directory, program};
-use crate::Source;
-use crate::plan::draft::{Command, Draft};
+use crate::draft::{Command, Draft};
+use crate::source::Source;
 
 /// Adds the build steps of all services, which share one package.
 pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
@@ -53,7 +53,7 @@ fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         let name =
             package.rsplit('/').next().and_then(|name| name.split('-').next()).unwrap_or_default().to_ascii_lowercase();
         let name = name.trim_start_matches("pecl_").replace('_', "-").replace("phpredis", "redis");
-        crate::platforms::apt::add(&format!("php-{name}"), &service.reason, source, draft);
+        crate::draft::apt::add(&format!("php-{name}"), &service.reason, source, draft);
     }
 }
 

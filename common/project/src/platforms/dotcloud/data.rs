@@ -3,8 +3,8 @@
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 
 use super::service::Service;
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
 
 /// Adds a database, or names the variables for one that the cluster cannot run.
 pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {

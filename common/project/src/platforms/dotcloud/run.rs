@@ -6,10 +6,10 @@ use common::manifest::runtime;
 
 use super::program;
 use super::service::{Service, ServiceKind};
-use crate::Source;
-use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Draft, Language, Process, Program};
+use crate::draft::programs::with_exec;
+use crate::draft::{Draft, Language, Process, Program};
 use crate::platforms::{crontab, supervisord};
+use crate::source::Source;
 
 /// Adds the instance types of a service.
 pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
@@ -144,7 +144,7 @@ fn processes(service: &Service, source: &Source<'_>, draft: &mut Draft) -> Vec<P
     let file = format!("{}supervisord.conf", service.base);
     if let Some(text) = source.text(&file) {
         processes.extend(supervisord::read(&file, &text, draft).into_iter().map(|mut process| {
-            process.name = crate::plan::draft::label(&format!("{}-{}", service.name, process.name));
+            process.name = crate::draft::label(&format!("{}-{}", service.name, process.name));
             if let Program::Shell(command) = &process.program {
                 process.program = shell(command);
             }

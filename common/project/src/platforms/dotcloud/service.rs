@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use common::manifest::tree::{Entry, Node};
 
-use crate::Source;
-use crate::plan::draft::Draft;
+use crate::draft::Draft;
+use crate::source::Source;
 
 /// The keys of a service. Others had no effect, except for the builder of a custom service.
 pub(super) const KEYS: [&str; 14] = [
@@ -106,7 +106,7 @@ impl Service {
         };
 
         for package in texts(node.get("systempackages")) {
-            crate::platforms::apt::add(&package, &service.reason, source, draft);
+            crate::draft::apt::add(&package, &service.reason, source, draft);
         }
         service.warn_unsupported(file, node, draft);
         Ok(Some(service))

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use common::application::image::interpolation::{Part, names, parts};
+use common::pattern::pattern;
 use common::secret::SecretFormat;
 
 use super::super::scope::{Scope, required};
 use super::super::service::Service;
 use super::{Domain, Template, address, owner, sites};
-use crate::Source;
-use crate::pattern::pattern;
+use crate::source::Source;
 
 /// The beginnings of generated variables after `SERVICE_`, longer ones first. Despite its name, `BASE64` is plain text.
 const SECRET_FORMATS: [(&str, SecretFormat); 15] = [

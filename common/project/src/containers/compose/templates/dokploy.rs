@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use common::pattern::pattern;
 use common::secret::SecretFormat;
 use toml::de::{DeTable, DeValue};
 
 use super::super::scope::{ENV_FILE, Scope, VALUE_MAX_BYTES, escape, required};
 use super::super::service::Service;
 use super::{Domain, Template, address, owner, sites};
-use crate::pattern::pattern;
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 pub(super) const FILE: &str = "template.toml";
 

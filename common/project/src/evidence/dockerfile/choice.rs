@@ -1,8 +1,8 @@
 //! Finds a project's Dockerfile for production, with its context and its stage.
 
-use super::{FILE, chosen_file, is_for_development, read};
-
-use crate::{Approach, DetectionError, Source, application_directories};
+use super::{FILE, chosen_file, is_for_development};
+use crate::formats::dockerfile::{Instruction, read};
+use crate::source::{Approach, DetectionError, Source, application_directories};
 
 /// The most Dockerfiles or compose files that are read. Projects with many variants have a dozen.
 pub(crate) const FILES_MAX: usize = 50;
@@ -157,7 +157,7 @@ pub(super) fn stages(source: &Source<'_>, file: &str) -> Vec<Stage> {
         let from = stage.first().filter(|first| first.name == "FROM")?;
         let rest = from.rest.to_lowercase();
         let (_, name) = rest.split_once(" as ").unwrap_or_default();
-        let is_command = |step: &super::Instruction| has_word(&step.name, "CMD ENTRYPOINT");
+        let is_command = |step: &Instruction| has_word(&step.name, "CMD ENTRYPOINT");
         Some(Stage { name: name.to_owned(), line: from.line, has_command: stage.iter().any(is_command) })
     }))
 }

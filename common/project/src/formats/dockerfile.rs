@@ -1,27 +1,27 @@
-//! The instructions and variables of a `Dockerfile`, in the form that its translation needs.
+//! The instructions and variables of a `Dockerfile`.
 
 use std::collections::BTreeMap;
 
 use common::application::image::dockerfile;
-use common::launch::{self, LaunchError};
+use common::launch::{self, LaunchError, quoted};
 
 /// The most text that the references in one file may copy. A few lines that each double a value would fill the memory.
-pub(super) const COPIED_MAX_BYTES: usize = 1024 * 1024;
+pub(crate) const COPIED_MAX_BYTES: usize = 1024 * 1024;
 
 /// An instruction, which may span several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Instruction {
+pub(crate) struct Instruction {
     /// The name in upper case, such as `RUN` or `ONBUILD RUN`.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The instruction's flags and arguments, on one line.
-    pub(super) rest: String,
+    pub(crate) rest: String,
     /// The line on which it begins.
-    pub(super) line: usize,
-    pub(super) has_here_document: bool,
+    pub(crate) line: usize,
+    pub(crate) has_here_document: bool,
 }
 
 /// All instructions, in order.
-pub(super) fn read(text: &str) -> Vec<Instruction> {
+pub(crate) fn read(text: &str) -> Vec<Instruction> {
     dockerfile::parse(text).iter().filter(|parsed| !parsed.name.is_empty()).map(Instruction::from).collect()
 }
 
@@ -44,12 +44,12 @@ impl From<&dockerfile::Instruction> for Instruction {
 }
 
 /// Like [`parse_variables`], but empty for an invalid line. The translation or the image's build reports that line.
-pub(super) fn variables(text: &str) -> Vec<(String, String)> {
+pub(crate) fn variables(text: &str) -> Vec<(String, String)> {
     parse_variables(text).unwrap_or_default()
 }
 
 /// Parses `A=1 B="two words"`, or `A the rest of the line`.
-pub(super) fn parse_variables(text: &str) -> Result<Vec<(String, String)>, LaunchError> {
+pub(crate) fn parse_variables(text: &str) -> Result<Vec<(String, String)>, LaunchError> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') {
         let pair = text.split_once(char::is_whitespace);
@@ -66,8 +66,8 @@ pub(super) fn parse_variables(text: &str) -> Result<Vec<(String, String)>, Launc
 
 /// The values that `ARG` and `ENV` have set so far.
 #[derive(Debug, Default)]
-pub(super) struct Variables {
-    pub(super) values: BTreeMap<String, String>,
+pub(crate) struct Variables {
+    pub(crate) values: BTreeMap<String, String>,
     /// The text that references have asked for.
     copied_bytes: usize,
 }
@@ -75,7 +75,7 @@ pub(super) struct Variables {
 impl Variables {
     /// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with their values. Unknown variables are empty, as in Docker,
     /// and so are all variables past [`COPIED_MAX_BYTES`].
-    pub(super) fn expand(&mut self, text: &str) -> String {
+    pub(crate) fn expand(&mut self, text: &str) -> String {
         let mut expanded = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -93,7 +93,7 @@ impl Variables {
     }
 
     /// True if a reference has been left empty because of [`COPIED_MAX_BYTES`].
-    pub(super) fn is_past_limit(&self) -> bool {
+    pub(crate) fn is_past_limit(&self) -> bool {
         self.copied_bytes > COPIED_MAX_BYTES
     }
 }
@@ -115,6 +115,14 @@ impl<'a> Reference<'a> {
         let end = text.find(|character: char| !character.is_ascii_alphanumeric() && character != '_');
         let (name, rest) = end.and_then(|end| text.split_at_checked(end)).unwrap_or((text, ""));
         Self { name, default: "", rest }
+    }
+}
+
+/// A command in either form: a list of words, or a line for a shell.
+pub(crate) fn shell(text: &str) -> String {
+    match serde_json::from_str::<Vec<String>>(text) {
+        Ok(words) => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        Err(_) => text.to_owned(),
     }
 }
 

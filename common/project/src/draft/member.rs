@@ -4,10 +4,10 @@ use common::launch::quoted;
 use serde_json::Value;
 
 use super::{Command, Draft, Program};
-use crate::plan::draft::write::with_exec;
+use crate::draft::programs::with_exec;
 
 /// Makes the programs of a member's own packages available in its directory.
-pub(super) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
+pub(crate) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
 
 impl Draft {
     /// Adds the tools and the build of a directory. Only a committed result can replace a build that fails.
@@ -109,7 +109,7 @@ impl Draft {
 
 impl Command {
     /// The text for a script that starts at the top of the package.
-    pub(super) fn located(&self) -> String {
+    pub(crate) fn located(&self) -> String {
         self.directory.as_ref().map_or_else(
             || self.text.clone(),
             |directory| format!("(cd ./{}; {OWN_PROGRAMS}{}\n)", quoted(directory), self.text),

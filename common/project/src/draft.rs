@@ -1,25 +1,30 @@
 //! A draft of a manifest, in which each part knows the file that it comes from.
 
+pub(crate) mod apt;
 pub(crate) mod cron;
 pub(crate) mod database;
-mod member;
-pub(crate) mod plan;
+pub(crate) mod member;
+pub(crate) mod needs;
 pub(crate) mod programs;
-pub(crate) mod write;
+pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::keep::KeptPath;
 use common::credentials::default_variables;
 use common::manifest::{runtime, variable_name};
+use common::pattern::pattern;
 use common::secret::SecretFormat;
 use common::suggestions::SKIP_IN_PREVIEWS;
 use common::version_checks::INSTANCE_TYPES_MAX;
 use serde_json::Value;
 
-use crate::{ComposeSettings, DetectedProject, DetectionError, ExistingApplication, Needs};
+use crate::source::DetectionError;
+use crate::source::existing::ExistingApplication;
 use cron::Cron;
 use database::Database;
+use needs::Needs;
+use settings::ComposeSettings;
 
 /// The most notices of a plan. The largest real projects have a few dozen, but a broken file can cause one for each
 /// line.
@@ -84,7 +89,7 @@ pub(crate) struct Draft {
     /// The variables that must be generated or asked for.
     pub(crate) needs: Needs,
     /// Conclusions that no other field shows.
-    conclusions: Vec<Conclusion>,
+    pub(crate) conclusions: Vec<Conclusion>,
     /// True if all services of a compose file run as the application.
     pub(crate) is_whole_compose: bool,
     /// True if the cluster should observe the application's start.
@@ -99,16 +104,16 @@ pub(crate) struct Draft {
     /// Why the project cannot be deployed as it is.
     pub(crate) refusal: Option<String>,
     /// Notices about something that the application probably cannot run without.
-    warnings: Vec<String>,
-    notices: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) notices: Vec<String>,
 }
 
 /// A line of the plan.
 #[derive(Debug)]
-struct Conclusion {
+pub(crate) struct Conclusion {
     /// The file that it comes from.
-    place: String,
-    text: String,
+    pub(crate) place: String,
+    pub(crate) text: String,
 }
 
 /// Workers that must not run unless a process for requests is found too.
@@ -210,7 +215,7 @@ pub(crate) enum Program {
 }
 
 /// The placeholder for the application's name in notices.
-const APP_PLACEHOLDER: &str = "APP";
+pub(crate) const APP_PLACEHOLDER: &str = "APP";
 
 /// The command for a server that is only known after the build, which writes this script.
 pub(crate) const BUILT_SERVER: &str = "sh .server/start";
@@ -225,7 +230,7 @@ pub(crate) const IMPORT_CHECK: &str = "python -c \"import sys; sys.path = list(f
     gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
 
 /// The ending of a guess in the plan.
-const GUESS_SUFFIX: &str = " (a guess)";
+pub(crate) const GUESS_SUFFIX: &str = " (a guess)";
 
 /// The instance type that gets the requests.
 pub(crate) const WEB: &str = "web";
@@ -460,8 +465,8 @@ impl Draft {
 
     /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
     pub(crate) fn check_guessed_paths(&mut self, existing: &ExistingApplication) {
-        self.keep.retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
-        let guessed = self.keep.iter().filter(|(_, place)| plan::is_guess(place));
+        self.keep.retain(|(path, place)| !is_guess(place) || !existing.has_replaced(path.path()));
+        let guessed = self.keep.iter().filter(|(_, place)| is_guess(place));
         self.needs.guessed_paths.extend(guessed.map(|(path, _)| path.path().display().to_string()));
     }
 
@@ -542,9 +547,9 @@ impl Draft {
         }
     }
 
-    /// Writes the manifest.
-    pub(crate) fn finish(mut self, existing: &ExistingApplication) -> DetectedProject {
-        database::finalize(&mut self);
+    /// Takes the last steps before the manifest is written.
+    pub(crate) fn finalize(&mut self, existing: &ExistingApplication) {
+        database::finalize(self);
         self.remove_provided();
         self.add_declared_keys();
 
@@ -566,14 +571,6 @@ impl Draft {
         }
 
         self.advise_on_scaling(existing);
-
-        DetectedProject {
-            plan: self.plan(),
-            manifest: write::manifest(&self),
-            settings: self.settings,
-            needs: self.needs,
-            is_observed: self.is_observed,
-        }
     }
 }
 
@@ -603,4 +600,24 @@ fn sanitize_name(name: &str) -> String {
 /// Converts a name to a valid name for an instance type, which is part of a hostname.
 pub(crate) fn label(name: &str) -> String {
     sanitize_name(&name.to_ascii_lowercase().replace('.', "-"))
+}
+
+/// Asks for a random value of this length, unless the application has one.
+pub(crate) fn generate_secret(
+    existing: &ExistingApplication,
+    name: &str,
+    length: usize,
+    place: &str,
+    draft: &mut Draft,
+) {
+    if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
+        draft.explain(place, format!("{name} is a generated secret"));
+        draft.unset(name);
+        draft.needs.generated.insert(name.to_owned(), length);
+    }
+}
+
+/// True for a line of code, which only suggests a path, unlike a whole file or another platform's file.
+pub(crate) fn is_guess(place: &str) -> bool {
+    pattern!(r"\.([cm]?[jt]sx?|py|rb|php):\d+$").is_match(place)
 }

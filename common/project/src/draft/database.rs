@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, POSTGRES_VERSIONS, REDIS, server};
 use common::manifest::variable_name;
+use common::pattern::{capture, pattern};
 use common::suggestions::SERVICES_MAX;
 
 use super::{Draft, label};
-use crate::Source;
-use crate::pattern::{capture, pattern};
+use crate::source::Source;
 
 /// The endings of variables that belong to a host's variable, and their credentials. Longer endings come first.
 pub(crate) const PARTS: [(&str, &str); 10] = [

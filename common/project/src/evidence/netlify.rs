@@ -1,6 +1,7 @@
 //! `netlify.toml`: the directory that a static site publishes.
 
-use crate::{Source, toml_text};
+use crate::formats::toml::toml_text;
+use crate::source::Source;
 
 pub(crate) const NETLIFY: &str = "netlify.toml";
 

@@ -1,22 +1,23 @@
 //! A project whose `Dockerfile` is built as an image, and the choice between that image and a translation.
 
+pub(crate) mod divio;
+
 use std::path::Path;
 
 use common::application::image::{Capability, absolute_path, is_disposable};
 use common::application::keep::KeptPath;
 use common::manifest::service::{MYSQL, POSTGRES};
+use common::pattern::{capture, pattern};
 use serde_json::{Value, json};
 
-use crate::containers::compose::{
-    self,
-    own_services::{OwnBuild, OwnServices},
-};
-use crate::containers::docker::{self, FILE, choice};
+use crate::containers::compose;
+use crate::containers::compose::own_services::{OwnBuild, OwnServices};
+use crate::draft::{Draft, Keys, Program, WEB};
+use crate::evidence::dockerfile::{self, FILE, choice};
+use crate::needs;
 use crate::needs::keep::is_database;
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Keys, Program, WEB};
 use crate::platforms::{app_json, declarations};
-use crate::{Approach, Source, needs};
+use crate::source::{Approach, Source};
 
 /// The draft for the `Dockerfile` of a project, with what its other files declare and what its code needs.
 /// `kept_paths` has the paths that a translation would keep, each with its reason.
@@ -29,7 +30,7 @@ pub(crate) fn draft(name: &str, source: &Source<'_>, kept_paths: &[(KeptPath, St
 }
 
 /// Like [`draft`], but only with what the project's files declare, not with what its code needs.
-pub(crate) fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
+fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
     let mut draft = declared_draft(name, source);
     // The same files may no longer give a volume that has data.
     draft.disks.extend(source.existing.volumes.iter().cloned());
@@ -39,11 +40,11 @@ pub(crate) fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
 
 fn declared_draft(name: &str, source: &Source<'_>) -> Draft {
     let mut draft = Draft::new(name);
-    let file = docker::built_file(source);
+    let file = dockerfile::built_file(source);
     let services = own_services(source, &mut draft);
     let build = build_parameter(source, &file, services.as_ref());
     let image = Keys::from([("build", build)]);
-    draft.disks = docker::volumes(&docker::built_text(source), None);
+    draft.disks = dockerfile::volumes(&dockerfile::built_text(source), None);
 
     if let Some(services) = &services {
         draft.explain(&file, "it builds the image".to_owned());
@@ -117,8 +118,8 @@ fn add_volumes(draft: &mut Draft) {
 
 /// Adds the directories of the SQLite databases that the image's variables name, such as `/data` for `/data/app.db`.
 fn add_database_directories(source: &Source<'_>, file: &str, draft: &mut Draft) {
-    let working_directory = docker::working_directory(source).unwrap_or_default();
-    for value in docker::environment(source).iter().filter(|value| is_database(value)) {
+    let working_directory = dockerfile::working_directory(source).unwrap_or_default();
+    for value in dockerfile::environment(source).iter().filter(|value| is_database(value)) {
         let directory =
             capture(pattern!(r"^(?:sqlite[\w+]*:///|file:)?(/[\w./-]+)/[^/]+$"), value).and_then(absolute_path);
         // A volume on a directory with code would hide the code of later images.
@@ -143,7 +144,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
     // A later version of the code may no longer produce the same guess.
     draft.disks.extend(existing.volumes.iter().cloned());
 
-    let working_directory = docker::working_directory(source);
+    let working_directory = dockerfile::working_directory(source);
     for (path, reason) in kept_paths {
         let image_path = Path::new(working_directory.as_deref().unwrap_or("/")).join(path.path());
         // A database of its own is suggested by each deployment.
@@ -188,7 +189,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
 fn uploads_to_volumes(source: &Source<'_>, place: &str, disks: &[String]) -> bool {
     let (file, _) = place.rsplit_once(':').unwrap_or((place, ""));
     let text = source.text(file).unwrap_or_default().replace('"', "'");
-    let working_directory = docker::working_directory(source).unwrap_or_default();
+    let working_directory = dockerfile::working_directory(source).unwrap_or_default();
     let is_stored = |value: &str| {
         let literal = value.strip_prefix('\'').unwrap_or_default();
         let path = Path::new(&working_directory).join(literal.split('\'').next().unwrap_or_default());
@@ -203,7 +204,7 @@ fn is_stored_elsewhere(source: &Source<'_>, path: &KeptPath, draft: &Draft) -> b
     let has_server = source.existing.services.keys().any(|plugin| is_sql(plugin))
         || draft.databases.iter().any(|database| database.is_used && is_sql(database.plugin));
 
-    let mut values_in_volumes = docker::environment(source);
+    let mut values_in_volumes = dockerfile::environment(source);
     values_in_volumes.extend(draft.env.values().cloned());
     values_in_volumes.retain(|value| draft.disks.iter().any(|disk| compose::is_below(value, disk)));
 
@@ -241,12 +242,12 @@ fn has_code(source: &Source<'_>, directory: Option<&Path>) -> bool {
 
 /// True for a new application's `Dockerfile` for production. If it is not built, the plan says why.
 pub(crate) fn is_expected(source: &Source<'_>) -> bool {
-    source.approach == Approach::Best && !docker::is_for_development(source)
+    source.approach == Approach::Best && !dockerfile::is_for_development(source)
 }
 
 /// True if a new application is better off with its image than with a translation.
 pub(crate) fn is_preferred(source: &Source<'_>) -> bool {
-    source.supports(Capability::Dockerfiles) && !docker::is_for_development(source)
+    source.supports(Capability::Dockerfiles) && !dockerfile::is_for_development(source)
 }
 
 /// Says why a new application's `Dockerfile` for production is not built.
@@ -254,7 +255,7 @@ pub(crate) fn explain_translation(source: &Source<'_>, draft: &mut Draft) {
     if is_expected(source) {
         draft.notice(format!(
             "{} is not built as an image, because that takes a node with {}",
-            docker::built_file(source),
+            dockerfile::built_file(source),
             Capability::Dockerfiles.needs()
         ));
     }

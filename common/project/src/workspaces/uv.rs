@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use common::launch::quoted;
+use common::pattern::{capture, pattern};
 
+use crate::draft::{Command, Draft, Process, Program, label};
 use crate::languages::members::{self, Patterns, within};
 use crate::languages::python::{self, UV_SYNC, server};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Command, Draft, Process, Program, label};
-use crate::{Source, needs};
+use crate::needs;
+use crate::source::Source;
 
 const PYPROJECT_FILE: &str = "pyproject.toml";
 
@@ -48,7 +49,7 @@ pub(crate) fn uses_members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Opti
 /// The directories of the members.
 fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let text = if paths.contains("uv.lock") { read(PYPROJECT_FILE).unwrap_or_default() } else { String::new() };
-    let list = |key| crate::toml_list(&text, &["tool", "uv", "workspace", key]);
+    let list = |key| crate::formats::toml::toml_list(&text, &["tool", "uv", "workspace", key]);
     let included = list("members");
     let excluded = list("exclude");
     let patterns = Patterns::new(&included, &excluded);

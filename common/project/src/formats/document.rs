@@ -12,18 +12,13 @@ use common::manifest::tree::Node;
 use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
-use crate::plan::draft::Draft;
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 /// The largest file: twice as much as fits into a manifest.
 const FILE_MAX_BYTES: usize = 512 * 1024;
-/// The most unused keys of a file that the plan names. More would hide its other lines.
-const NAMED_MAX: usize = 50;
 /// The most characters of a key that are kept: more than any valid name has.
 const KEY_MAX: usize = 512;
 
-/// Adds the content of a file to a draft.
-pub(crate) type Reader = fn(&Source<'_>, &Declaration, &mut Draft);
 /// Gives the place of an offset in a file.
 type Locate<'a> = &'a dyn Fn(usize) -> String;
 
@@ -83,31 +78,6 @@ impl Declaration {
 
         let root = top.children.pop().filter(|root| root.scalar.is_none());
         root.ok_or_else(|| DetectionError(format!("{file} has no keys")))
-    }
-
-    /// Lets a reader add a file to a draft, and names the keys that it has not used.
-    pub(crate) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut Draft) {
-        draft.used_declarations.insert(file.to_owned());
-        // `review` reports a broken file, once it is known which draft is used.
-        let Ok(root) = Self::open(source, file) else {
-            return;
-        };
-        read(source, &root, draft);
-
-        let unused = root.unused("");
-        for (place, path) in unused.iter().take(NAMED_MAX) {
-            let advice = match path.rsplit('.').next().unwrap_or_default() {
-                "scripts" => ": run them with `pm run APP -- COMMAND`",
-                "healthchecks" | "checks" => ": write `health: {path: …}` in the manifest",
-                "mounts" => ": keep a directory of the application with `pm keep APP PATH`",
-                _ => "",
-            };
-            draft.notice(format!("{place}: `{path}` is not carried over{advice}"));
-        }
-        let more = unused.len().saturating_sub(NAMED_MAX);
-        if more > 0 {
-            draft.notice(format!("{file}: {more} more keys are not carried over"));
-        }
     }
 
     fn new(key: &str, place: String, scalar: Option<&str>) -> Self {
@@ -224,7 +194,7 @@ impl Declaration {
     }
 
     /// The places and paths of the unused values. A table of which nothing was used is named as a whole.
-    fn unused(&self, prefix: &str) -> Vec<(&str, String)> {
+    pub(crate) fn unused(&self, prefix: &str) -> Vec<(&str, String)> {
         let mut unused = Vec::new();
         for child in self.children.iter().filter(|child| !child.is_used.get()) {
             let path = format!("{prefix}{:.80}", child.key);

@@ -26,3 +26,12 @@ pub(crate) fn program(image: Option<&Keys>, command: &str) -> Program {
     keys.insert("launch_command", command.replace('%', "%%").into());
     Program::Image(keys)
 }
+
+/// Lets a simple command replace the shell, so that it receives signals directly.
+pub(crate) fn with_exec(command: &str) -> String {
+    let first = command.split_whitespace().next().unwrap_or_default();
+    let is_simple =
+        !first.contains('=') && !["exec", "cd", "."].contains(&first) && !command.contains([';', '&', '|', '\n']);
+    let exec = if is_simple { "exec " } else { "" };
+    format!("{exec}{command}")
+}

@@ -6,9 +6,10 @@ use std::fmt::{self, Write as _};
 use common::manifest::runtime;
 use common::suggestions::SERVICES_KEY;
 
-use super::cron::{Cron, CronAction};
-use super::database::Database;
-use super::{Command, Draft, Language, Process, Program, StopSettings};
+use crate::draft::cron::{Cron, CronAction};
+use crate::draft::database::Database;
+use crate::draft::programs::with_exec;
+use crate::draft::{Command, Draft, Language, Process, Program, StopSettings};
 
 /// The beginning of the line with the kept paths.
 const KEEP_LINE_PREFIX: &str = "  keep: [";
@@ -236,13 +237,4 @@ fn quoted_name(name: &str) -> String {
 fn launch_command(command: &str) -> String {
     let escaped = with_exec(command).replace('\'', r"'\''").replace('%', "%%");
     format!("bash -c '{escaped}'")
-}
-
-/// Lets a simple command replace the shell, so that it receives signals directly.
-pub(crate) fn with_exec(command: &str) -> String {
-    let first = command.split_whitespace().next().unwrap_or_default();
-    let is_simple =
-        !first.contains('=') && !["exec", "cd", "."].contains(&first) && !command.contains([';', '&', '|', '\n']);
-    let exec = if is_simple { "exec " } else { "" };
-    format!("{exec}{command}")
 }

@@ -1,27 +1,10 @@
-//! Debian packages that a project names: Heroku's `Aptfile`, and `systempackages` of dotCloud and 30loops.
+//! The Debian packages that a project names, or that its own packages are compiled with.
 
 use common::application::image::Capability;
 use common::application::is_debian_package;
 
-use crate::Source;
-use crate::plan::draft::Draft;
-
-const FILE: &str = "Aptfile";
-
-/// Adds the packages of an `Aptfile`.
-pub(crate) fn add_aptfile(source: &Source<'_>, draft: &mut Draft) {
-    for (number, line) in (1..).zip(source.text(FILE).unwrap_or_default().lines()) {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        let reason = format!("{FILE}:{number}");
-        if line.contains('/') {
-            draft.warn(format!("{reason} is left out: packages come only from the nodes' own sources"));
-            continue;
-        }
-        for name in line.split_whitespace() {
-            add(name, &reason, source, draft);
-        }
-    }
-}
+use super::Draft;
+use crate::source::Source;
 
 /// Adds a package. These lists were written for other systems, so the build skips a name that this system lacks.
 pub(crate) fn add(name: &str, reason: &str, source: &Source<'_>, draft: &mut Draft) {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use common::pattern::{capture, pattern};
 use serde_json::Value;
 
-use crate::Source;
-use crate::pattern::{capture, pattern};
+use crate::evidence::dockerfile;
+use crate::source::Source;
 
 /// Files with Python's requirements, in the order in which they are preferred.
 const REQUIREMENTS_FILES: [&str; 5] = [
@@ -60,7 +61,7 @@ impl Dependencies {
     /// Python's packages for a build by the project's `Dockerfile`, which may install optional packages too.
     pub(crate) fn python_of_dockerfile(source: &Source<'_>) -> Self {
         let extras = pattern!(r"install [^\n]*\.\[|--(all-)?(extras?|groups?)\b|--with\b");
-        if extras.is_match(&crate::containers::docker::built_text(source)) {
+        if extras.is_match(&dockerfile::built_text(source)) {
             Self::of_python(source, str::to_owned)
         } else {
             Self::python(source)

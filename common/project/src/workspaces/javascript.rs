@@ -4,17 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::manifest::parse_foreign;
+use common::pattern::pattern;
 use serde_json::Value;
 
-use crate::languages::frameworks::is_for_development;
+use crate::draft::{Draft, Process, Program, label};
+use crate::evidence::dockerfile;
+use crate::evidence::frameworks::is_for_development;
 use crate::languages::members::{self, Patterns, within};
 use crate::languages::node::{
     FILE, PackageManager, add_manager, add_own_build, add_runtime, add_start, frameworks_of, script,
 };
-use crate::languages::uv_workspace;
-use crate::pattern::pattern;
-use crate::plan::draft::{Draft, Process, Program, label};
-use crate::{Source, needs};
+use crate::needs;
+use crate::source::Source;
+use crate::workspaces::uv;
 
 const PNPM_WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
 
@@ -62,8 +64,8 @@ pub fn needs_workspace(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<S
 
     let member = all_members.values().find(|member| member.directory == directory);
     let uses_members = member.is_some_and(|member| dependencies(&member.package).any(is_local))
-        || uv_workspace::uses_members(paths, read, directory);
-    uses_members && !paths.contains(&format!("{directory}/{}", crate::containers::docker::FILE))
+        || uv::uses_members(paths, read, directory);
+    uses_members && !paths.contains(&format!("{directory}/{}", dockerfile::FILE))
 }
 
 /// True if the top has a server or a site, or starts one member. The other members are then its parts.
@@ -176,7 +178,7 @@ impl Member {
         };
 
         add_start(source, &mut draft, &self.package, &used);
-        if source.has(crate::platforms::procfile::FILE) {
+        if source.has("Procfile") {
             draft.notice("a member's Procfile is not read: put its command into the script `start`");
         }
         if draft.has_no_processes() {

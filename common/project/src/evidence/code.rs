@@ -5,10 +5,10 @@
 mod path;
 
 use common::manifest::runtime;
+use common::pattern::pattern;
 use regex::{Captures, Regex};
 
-use crate::Source;
-use crate::pattern::pattern;
+use crate::source::Source;
 
 /// The most text that is read. Settings are near the top, which is read first.
 const TOTAL_MAX_BYTES: usize = 8 * 1024 * 1024;

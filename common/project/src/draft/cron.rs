@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use common::pattern::pattern;
+
 use super::{Draft, Keys};
-use crate::pattern::pattern;
 
 /// The longest name, apart from a number that makes it unique. People type it in `pm cron run`.
 const NAME_MAX_CHARACTERS: usize = 40;

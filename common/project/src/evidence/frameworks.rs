@@ -5,10 +5,10 @@
 mod table;
 
 use common::manifest::runtime;
+use common::pattern::compile;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
-use crate::pattern::compile;
+use crate::evidence::dependencies::Dependencies;
+use crate::source::Source;
 
 pub(crate) use table::ASGI;
 

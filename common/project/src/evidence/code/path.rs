@@ -1,7 +1,8 @@
 //! Evaluates expressions for paths, such as `BASE_DIR / "media"` or `path.join(__dirname, "..", "uploads")`.
 
+use common::pattern::{capture, pattern};
+
 use super::{Code, File, expression, literals};
-use crate::pattern::{capture, pattern};
 
 /// The most variables through which a path is followed.
 const DEPTH_MAX: u32 = 4;

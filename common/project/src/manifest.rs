@@ -1,0 +1,51 @@
+//! The result of recognition: a draft as the text of a manifest (`write`), and as the lines that users see (`plan`).
+
+mod plan;
+pub(crate) mod write;
+
+use common::plan::{PlanItem, PlanItemKind};
+
+use crate::draft::Draft;
+use crate::draft::needs::Needs;
+use crate::draft::settings::ComposeSettings;
+use crate::source::existing::ExistingApplication;
+
+/// The conclusions about a project.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DetectedProject {
+    /// A manifest, with a comment for each reason.
+    pub manifest: String,
+    /// The conclusions, each with its file; then the parts of the files that the manifest lacks, with what to do
+    /// instead.
+    pub plan: Vec<PlanItem>,
+    /// The settings that its compose file needs.
+    pub settings: ComposeSettings,
+    /// The variables that must be generated or asked for.
+    pub needs: Needs,
+    /// True if the cluster should observe the application's start.
+    pub is_observed: bool,
+}
+
+impl DetectedProject {
+    /// The conclusions as sentences.
+    pub fn reasons(&self) -> Vec<String> {
+        self.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion).map(ToString::to_string).collect()
+    }
+
+    /// The warnings and the notices as sentences.
+    pub fn notices(&self) -> Vec<String> {
+        self.plan.iter().filter(|item| item.kind != PlanItemKind::Conclusion).map(ToString::to_string).collect()
+    }
+}
+
+/// Writes the manifest and the plan of a draft.
+pub(crate) fn finish(mut draft: Draft, existing: &ExistingApplication) -> DetectedProject {
+    draft.finalize(existing);
+    DetectedProject {
+        plan: plan::items(&draft),
+        manifest: write::manifest(&draft),
+        settings: draft.settings,
+        needs: draft.needs,
+        is_observed: draft.is_observed,
+    }
+}

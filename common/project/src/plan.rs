@@ -1,3 +1,0 @@
-//! The plan for a project.
-
-pub(crate) mod draft;

@@ -1,0 +1,36 @@
+//! Adds a file of another platform to a draft, and names the keys that are not carried over.
+
+use crate::draft::Draft;
+use crate::formats::document::Declaration;
+use crate::source::Source;
+
+/// The most unused keys of a file that the plan names. More would hide its other lines.
+const NAMED_MAX: usize = 50;
+
+/// Adds the content of a file to a draft.
+pub(super) type Reader = fn(&Source<'_>, &Declaration, &mut Draft);
+
+/// Lets a reader add a file to a draft, and names the keys that it has not used.
+pub(super) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut Draft) {
+    draft.used_declarations.insert(file.to_owned());
+    // `review` reports a broken file, once it is known which draft is used.
+    let Ok(root) = Declaration::open(source, file) else {
+        return;
+    };
+    read(source, &root, draft);
+
+    let unused = root.unused("");
+    for (place, path) in unused.iter().take(NAMED_MAX) {
+        let advice = match path.rsplit('.').next().unwrap_or_default() {
+            "scripts" => ": run them with `pm run APP -- COMMAND`",
+            "healthchecks" | "checks" => ": write `health: {path: …}` in the manifest",
+            "mounts" => ": keep a directory of the application with `pm keep APP PATH`",
+            _ => "",
+        };
+        draft.notice(format!("{place}: `{path}` is not carried over{advice}"));
+    }
+    let more = unused.len().saturating_sub(NAMED_MAX);
+    if more > 0 {
+        draft.notice(format!("{file}: {more} more keys are not carried over"));
+    }
+}
