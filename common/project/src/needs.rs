@@ -1,14 +1,11 @@
-//! Works out what a new application needs besides a command: databases, migrations, variables, secrets, kept files and
-//! a port.
+//! Works out what an application needs besides a command: databases, migrations, variables, secrets, kept files and a
+//! port.
 //!
 //! To read how, start with `add` below. `variables` finds what the code reads. `databases` takes the variables that
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
 //! variables. `workers` adds the background work of frameworks.
-//!
-//! Running applications must not change, so an application only gets a plan if its first deployment had one.
 
 pub(crate) mod background;
-mod code;
 mod databases;
 mod django;
 mod drivers;
@@ -26,95 +23,18 @@ mod values;
 mod variables;
 mod workers;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeSet;
 
-use common::application::keep::KeptPath;
-use common::manifest::{runtime, variable_name};
+use common::manifest::runtime;
+use common::pattern::pattern;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
-use crate::languages::frameworks::{self, UsedFramework};
+use crate::draft::{Draft, Process, Program, generate_secret};
+use crate::evidence::code::Code;
+use crate::evidence::dependencies::Dependencies;
+use crate::evidence::frameworks::{self, UsedFramework};
 use crate::languages::python;
-use crate::needs::code::Code;
-use crate::pattern::pattern;
-use crate::plan::draft::{Draft, Process, Program};
-use crate::plan::rules::{Generation, Rule};
-
-/// The parts of an application that its project need not provide.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExistingApplication {
-    /// The variables that users have set, for it or its workspace. Secrets are empty.
-    pub variables: BTreeMap<String, String>,
-    /// The names of the variables in the manifest of its current release.
-    pub manifest_variables: BTreeSet<String>,
-    /// The name of its first service of each plugin.
-    pub services: BTreeMap<String, String>,
-    /// The paths that the application keeps, once it has had a release. From then on, it gets no further databases.
-    pub kept: Option<Vec<KeptPath>>,
-    /// The types of its current release, by their names.
-    pub types: BTreeMap<String, ExistingType>,
-    /// The names of its services.
-    pub databases: BTreeSet<String>,
-    /// The variables that its services set.
-    pub service_variables: BTreeSet<String>,
-    /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
-    pub start_command: Option<String>,
-    /// The path of the Dockerfile that it was last built from, if the project still has that file.
-    pub dockerfile: Option<String>,
-    /// The rules that it keeps.
-    pub generation: Generation,
-    /// The paths of its images' volumes, except for the paths of `pm keep`.
-    pub volumes: BTreeSet<String>,
-}
-
-impl ExistingApplication {
-    /// True if the application keeps a database of the same name elsewhere, which it has turned out to use instead.
-    pub(crate) fn has_replaced(&self, guess: &Path) -> bool {
-        let kept = self.kept.as_deref().unwrap_or_default();
-        let is_counterpart = |path: &KeptPath| {
-            path.is_database()
-                && path.is_in_image() == guess.is_absolute()
-                && path.path().file_name() == guess.file_name()
-        };
-        self.generation.has(Rule::CheckedPaths)
-            && kept.iter().all(|path| !guess.starts_with(path.path()))
-            && kept.iter().any(is_counterpart)
-    }
-}
-
-/// A type of an application's current release.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ExistingType {
-    /// True if it has hostnames.
-    pub is_public: bool,
-    /// The port in its own network.
-    pub port: Option<u16>,
-    /// True for a service of a compose file that gets all variables of the application.
-    pub shares_variables: bool,
-    /// True if its number of instances is above zero.
-    pub has_instances: bool,
-}
-
-/// The needs of a project that its manifest cannot express.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
-    /// Secrets for which any random text will do, with its length.
-    pub generated: BTreeMap<String, usize>,
-    /// Variables without which the application cannot start, and that only its user knows. Each has the place that
-    /// reads it.
-    pub required: BTreeMap<String, String>,
-    /// True if the project mentions SQLite, and has no other database and no kept database.
-    pub may_create_database: bool,
-    /// True if it has no database server, and its code cannot be searched, or only suggests a path of SQLite.
-    pub hides_its_files: bool,
-    /// True if the project has templates for pages, so that it should have a home page.
-    pub has_pages: bool,
-    /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
-    pub guessed_paths: BTreeSet<String>,
-    /// The SQLite databases next to the code of an image. They can be kept, but a manifest cannot name them.
-    pub image_databases: Vec<KeptPath>,
-}
+use crate::source::Source;
+use crate::source::existing::ExistingApplication;
 
 /// The location of an application's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,34 +68,26 @@ impl Survey<'_> {
 
 /// Adds the needs of a project whose processes are known.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let Some(existing) = source.existing else {
-        return;
-    };
-
-    for (name, value) in existing.generation.variables() {
-        draft.set(name, *value);
-    }
+    draft.is_observed = true;
     let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");
     draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
 
     let mut read_names = BTreeSet::new();
     if !draft.has_members {
-        read_names = add_from_code(source, existing, draft);
-        background::find(source, existing, draft);
+        read_names = add_from_code(source, draft);
+        background::find(source, draft);
     }
-    if source.follows(Rule::CheckedDatabases) {
-        drivers::add(source, existing, draft);
-        // Another member of a workspace may have the driver.
-        draft.needs.required.retain(|name, _| !existing.service_variables.contains(name));
-    }
-    examples::name_unused(source, existing, &read_names, draft);
+    drivers::add(source, draft);
+    // Another member of a workspace may have the driver.
+    draft.needs.required.retain(|name, _| !source.existing.service_variables.contains(name));
+    examples::name_unused(source, &read_names, draft);
 }
 
 /// Adds the needs of a project in a language whose code is searched. Returns the variables that the code reads.
-fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) -> BTreeSet<String> {
+fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
     // A site needs nothing, unless it declares variables for its build.
-    let has_schema = source.has(variables::SCHEMA) && source.follows(Rule::DeclaredVariables);
+    let has_schema = source.has(variables::SCHEMA);
     if draft.processes.iter().all(is_site) && !has_schema {
         return BTreeSet::new();
     }
@@ -185,7 +97,7 @@ fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mu
 
     let mut survey = Survey {
         source,
-        existing,
+        existing: source.existing,
         language,
         frameworks: frameworks::find(source, language, &packages),
         packages,
@@ -227,15 +139,6 @@ fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mu
     draft.needs.may_create_database = storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
     draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
     read_names
-}
-
-/// Asks for a random value of this length, unless the application has one.
-pub(super) fn generate(existing: &ExistingApplication, name: &str, length: usize, place: &str, draft: &mut Draft) {
-    if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
-        draft.explain(place, format!("{name} is a generated secret"));
-        draft.unset(name);
-        draft.needs.generated.insert(name.to_owned(), length);
-    }
 }
 
 /// The language of a project and its packages. An image has no language in the draft.
@@ -281,7 +184,7 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
             draft.replace(name, *value);
         }
         for (name, length) in framework.secrets {
-            generate(survey.existing, name, *length, file, draft);
+            generate_secret(survey.existing, name, *length, file, draft);
         }
         if !is_image {
             for path in framework.keep {

@@ -2,16 +2,18 @@
 
 use common::application::image::Capability;
 
-use crate::containers::{built_image, compose, docker, docker::choice};
+use crate::built_image::{self, divio};
+use crate::containers::{compose, docker};
+use crate::draft::{self, Draft, check_names, cron};
+use crate::evidence::dockerfile::{self, choice};
 use crate::languages::static_site::{self, SITES};
-use crate::languages::{
-    deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
-};
+use crate::languages::{deno, dotnet, elixir, go, java, node, php, python, ruby, rust, version};
+use crate::manifest::{self, DetectedProject};
 use crate::needs::{self, background, keep, slow_visitors};
-use crate::plan::draft::{self, Draft, check_names, cron};
-use crate::plan::rules::Rule;
-use crate::platforms::{app_json, apt, crontab, declarations, divio, dotcloud, procfile, thirty_loops, vercel};
-use crate::{Approach, DetectedProject, DetectionError, Source, application_directories};
+use crate::platforms::{app_json, aptfile, crontab, declarations, dotcloud, procfile, thirty_loops, vercel};
+use crate::source::existing::ExistingApplication;
+use crate::source::{Approach, DetectionError, Source, application_directories};
+use crate::workspaces::{javascript, uv};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -37,12 +39,12 @@ const MANIFEST_HINT: &str = "`pm init` writes a manifest, where you can set the 
 const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
     static_site::add_hugo,
     ruby::add,
-    uv_workspace::add,
+    uv::add,
     python::add,
     php::add,
     go::add,
     java::add,
-    workspace::add,
+    javascript::add,
     node::add,
     deno::add,
     rust::add,
@@ -56,16 +58,15 @@ const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
 /// If no file says how to run the project.
 pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, DetectionError> {
     let best_dockerfiles = choice::best(source)?;
-    let default_file = docker::built_file(source);
+    let default_file = dockerfile::built_file(source);
     let file = best_dockerfiles.first().copied().unwrap_or(&default_file);
 
     let services = built_image::own_services(&source.building(file, None), &mut Draft::new(name));
     let is_declared = services.is_some() || source.dockerfile.is_some_and(|path| !path.is_empty());
-    let is_guess = !is_declared && !best_dockerfiles.is_empty() && file != docker::FILE;
-    let stage = match services.and_then(|services| services.build(source)) {
+    let is_guess = !is_declared && !best_dockerfiles.is_empty() && file != dockerfile::FILE;
+    let stage = match services.and_then(|services| services.build()) {
         Some(build) => build.stage.map(|stage| stage.to_lowercase()),
-        None if source.follows(Rule::ContainerFiles) => choice::production_stage(source, file),
-        None => None,
+        None => choice::production_stage(source, file),
     };
     let stage = declarations::fly::stage(source).or(stage);
     let stage = source.stage.or(stage.as_deref());
@@ -73,7 +74,6 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     let planned = best_draft(name, &source.building(file, stage));
     let mut draft = declarations::review::review(source, planned)?;
     if draft.is_image()
-        && source.follows(Rule::ContainerFiles)
         && let Some(reason) = draft.refusal.take()
     {
         return Err(DetectionError(reason));
@@ -81,21 +81,21 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
 
     if source.dockerfile.is_some() && !draft.is_image() {
         draft.warn("--dockerfile is ignored, because the project has no ./Dockerfile".to_owned());
-    } else if let Some(declared) = docker::declared_file(source).filter(|path| path != file) {
+    } else if let Some(declared) = dockerfile::declared_file(source).filter(|path| path != file) {
         draft.warn(format!(
             "another platform's file names {declared}, so deployments without --dockerfile will build that file"
         ));
     }
-    // A whole compose file names its own Dockerfiles, and records no plan.
-    let builds_file = draft.is_image() && draft.env.contains_key(common::suggestions::PLAN);
-    if builds_file && is_guess && source.follows(Rule::ImagesWithCode) {
+    // A whole compose file names its own Dockerfiles.
+    let builds_file = draft.is_image() && !draft.is_whole_compose;
+    if builds_file && is_guess {
         draft.guess(file, "this is the Dockerfile for production");
     }
     if builds_file && best_dockerfiles.len() > 1 {
         draft.settings.dockerfile_choices = best_dockerfiles.into_iter().map(str::to_owned).collect();
     } else if !draft.is_image() {
         for path in
-            choice::production_dockerfiles(source).into_iter().filter(|path| *path != docker::FILE).take(NAMED_MAX)
+            choice::production_dockerfiles(source).into_iter().filter(|path| *path != dockerfile::FILE).take(NAMED_MAX)
         {
             let flag = format!("--dockerfile={}", common::text::shell_word(path));
             draft.notice(format!("{path} is not used: `pm deploy {flag}` builds it"));
@@ -103,16 +103,16 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     }
 
     vercel::add(source, &mut draft);
-    cron::finalize(source, &mut draft);
+    cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
-    Ok(draft.finish(source.compose.existing))
+    Ok(manifest::finish(draft, source.existing))
 }
 
 /// The draft from the files that fit best, once the Dockerfile is chosen.
 fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {
     let has_compose = compose::FILES.iter().any(|file| source.has(file));
-    let has_dockerfile = source.has_anywhere(&docker::built_file(source));
+    let has_dockerfile = source.has_anywhere(&dockerfile::built_file(source));
     let from_compose = || compose::draft(name, source);
     let from_divio = || divio::draft(name, source);
     let from_dockerfile =
@@ -136,11 +136,7 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> 
     let may_use_containers = !has_platform_file && source.approach == Approach::Best;
     let has_language = LANGUAGES.iter().any(|add| add(source, &mut Draft::new(name)));
     let is_translated = native.as_ref().is_ok_and(|draft| draft.is_translated);
-    let prefers_dockerfile = || {
-        has_dockerfile
-            && source.follows(Rule::PreferDockerfile)
-            && compose::runs_published_image(&Draft::new(name).name, source)
-    };
+    let prefers_dockerfile = || has_dockerfile && compose::runs_published_image(&Draft::new(name).name, source);
     if may_use_containers
         && has_compose
         && !has_language
@@ -159,7 +155,7 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> 
         return native;
     }
     match native {
-        Ok(mut draft) if !built_image::is_preferred(source, &draft) => {
+        Ok(mut draft) if !built_image::is_preferred(source) => {
             built_image::explain_translation(source, &mut draft);
             Ok(draft)
         }
@@ -177,7 +173,7 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
     );
     process.keys.extend(port.map(|port| ("port", port.into())));
     draft.processes.push(process);
-    draft.finish(None)
+    manifest::finish(draft, &ExistingApplication::default())
 }
 
 /// Concludes how to run a project on the system of the nodes.
@@ -227,7 +223,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
 
     version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
-    apt::add_aptfile(source, &mut draft);
+    aptfile::add(source, &mut draft);
     name_ignored_configs(source, &mut draft);
 
     if draft.processes.is_empty() {
@@ -242,9 +238,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
         needs::add(source, &mut draft);
         crontab::name_unused(source, &mut draft);
     }
-    if let Some(existing) = source.existing {
-        draft.check_guessed_paths(existing);
-    }
+    draft.check_guessed_paths(source.existing);
     Ok(draft)
 }
 
@@ -261,7 +255,7 @@ fn name_ignored_configs(source: &Source<'_>, draft: &mut Draft) {
 /// The web process with the command that a user has set for the application, unless the source looks like the wrong
 /// directory.
 fn configured_process(source: &Source<'_>, is_recognised: bool) -> Option<draft::Process> {
-    let command = source.existing?.start_command.as_ref()?;
+    let command = source.existing.start_command.as_ref()?;
     let names_a_file = source.paths.iter().any(|path| command.contains(path.as_str()));
     let is_single_application = || is_recognised && application_directories(source).is_empty();
     if !names_a_file && !is_single_application() {
@@ -279,15 +273,11 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         LANGUAGES.iter().any(|add| add(source, &mut language_draft)) && !language_draft.has_no_processes()
     };
     // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
-    if source.follows(Rule::SkipUnfitDockerfile)
-        && source.has(docker::FILE)
-        && !docker::is_portable(source)
-        && has_own_server()
-    {
+    if source.has(dockerfile::FILE) && !docker::is_portable(source) && has_own_server() {
         if !built_image::is_expected(source) {
             draft.notice(format!(
                 "{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it",
-                docker::FILE
+                dockerfile::FILE
             ));
         }
         compose::add_databases(source, draft);
@@ -336,7 +326,7 @@ fn no_processes_error(source: &Source<'_>, is_recognised: bool) -> DetectionErro
 
 /// A project with the files of several platforms has probably moved from one to another.
 fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, used_file: &str) {
-    let files = dotcloud::FILES.iter().chain(&compose::FILES).chain(&[thirty_loops::FILE, docker::FILE]).copied();
+    let files = dotcloud::FILES.iter().chain(&compose::FILES).chain(&[thirty_loops::FILE, dockerfile::FILE]).copied();
     for file in files.filter(|file| *file != used_file && source.has(file)) {
         draft.notice(format!("{file} is not read, because {used_file} is used"));
     }

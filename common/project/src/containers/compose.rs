@@ -30,19 +30,16 @@ use common::application::image::Capability;
 use common::launch::quoted;
 use common::manifest::service::POSTGRES;
 use common::manifest::tree::Node;
+use common::pattern::{capture, pattern};
 
-use crate::Source;
-use crate::containers::docker::choice::has_word;
 use crate::containers::docker::{DEFAULT_PORT, with_port};
-use crate::pattern::{capture, pattern};
-use crate::plan::draft::database::Database;
-use crate::plan::draft::{Draft, PendingWorkers, Process, Program, WEB};
-use crate::plan::rules::Rule;
+use crate::draft::database::Database;
+use crate::draft::{Draft, PendingWorkers, Process, Program, WEB};
+use crate::evidence::dockerfile::choice::has_word;
+use crate::source::Source;
 
-pub use application::ComposeOptions;
 pub(crate) use application::draft;
 pub(crate) use data_directories::{add_volumes, is_below};
-pub use environment::ComposeSettings;
 use file::ComposeFile;
 use public_env::Values;
 use service::Service;
@@ -115,8 +112,7 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     };
     add_images(source, &file, draft);
 
-    let parts =
-        if draft.is_image() && source.follows(Rule::ImageVolumes) { "databases and volumes" } else { "databases" };
+    let parts = if draft.is_image() { "databases and volumes" } else { "databases" };
     draft.notice(format!(
         "only the {parts} of {} are used: `pm deploy --compose` runs all of its services",
         file.name()
@@ -225,7 +221,7 @@ fn add_other_images(
             continue;
         };
 
-        if source.follows(Rule::ResolvedCompose) && is_copy_for_tests(file, service, others) {
+        if is_copy_for_tests(file, service, others) {
             draft.notice(format!("{reason}: `{name}` is for tests, and is left out"));
             continue;
         }

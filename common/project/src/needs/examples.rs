@@ -7,22 +7,17 @@ use std::collections::BTreeSet;
 use common::credentials::default_variables;
 use common::manifest::variable_name;
 
-use super::ExistingApplication;
 use super::variables::{examples, read_file};
-use crate::Source;
+use crate::draft::Draft;
 use crate::languages::members::EXAMPLE_FILE;
-use crate::plan::draft::Draft;
+use crate::source::Source;
+use crate::source::existing::ExistingApplication;
 
 /// The most variables of a file that the plan names. Laravel's example has about fifty.
 const NAMED_MAX: usize = 60;
 
 /// Adds a notice for each example. `read_names` are the variables that the code is known to read.
-pub(super) fn name_unused(
-    source: &Source<'_>,
-    existing: &ExistingApplication,
-    read_names: &BTreeSet<String>,
-    draft: &mut Draft,
-) {
+pub(super) fn name_unused(source: &Source<'_>, read_names: &BTreeSet<String>, draft: &mut Draft) {
     for file in examples(source) {
         // The draft of the whole workspace names these variables, once.
         if draft.inherits_example && file == EXAMPLE_FILE {
@@ -31,7 +26,7 @@ pub(super) fn name_unused(
 
         let mut names = BTreeSet::from_iter(read_file(source, file).into_iter().map(|variable| variable.name));
         names.retain(|name| {
-            variable_name(name).is_ok() && !read_names.contains(name) && !is_provided(name, existing, draft)
+            variable_name(name).is_ok() && !read_names.contains(name) && !is_provided(name, source.existing, draft)
         });
         let Some(first) = names.first() else {
             continue;

@@ -2,15 +2,15 @@
 
 use common::launch::quoted;
 use common::manifest::service::POSTGRES;
+use common::pattern::{capture, compile, pattern};
 use serde_json::Value;
 
 use super::{Storage, Survey};
-use crate::languages::dependencies::keys;
-use crate::languages::frameworks::Migration;
+use crate::draft::{Command, Draft, Program};
+use crate::evidence::dependencies::keys;
+use crate::evidence::dockerfile;
+use crate::evidence::frameworks::Migration;
 use crate::languages::node;
-use crate::pattern::{capture, compile, pattern};
-use crate::plan::draft::{Command, Draft, Program};
-use crate::plan::rules::Rule;
 
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
@@ -42,9 +42,7 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     let tool = survey.frameworks.iter().find_map(|used| Some((used, used.framework.migration?)));
     let migration_command = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.equivalent_pattern));
     let own_script = compile(OWN_SCRIPT);
-    let accepts_own_script = survey.source.follows(Rule::OwnStart);
-    let migrates =
-        |text: &String| migration_command.is_match(text) || (accepts_own_script && own_script.is_match(text));
+    let migrates = |text: &String| migration_command.is_match(text) || own_script.is_match(text);
     if start_commands(survey, &package, draft).iter().any(migrates) {
         return;
     }
@@ -112,7 +110,7 @@ fn describe_manual_migration(survey: &Survey<'_>, package: &Value, command: &Com
 /// The packages for development that a command needs, if the Dockerfile leaves such packages out of the image.
 fn missing_tools<'a>(survey: &Survey<'_>, package: &'a Value, command: &str) -> Vec<&'a str> {
     let omits_tools = pattern!(r"(?m)--omit[= ]dev|--only[= ]prod|--prod(uction)?(=true)?(\s|$)|\.next/standalone");
-    if !omits_tools.is_match(&crate::containers::docker::built_text(survey.source)) {
+    if !omits_tools.is_match(&dockerfile::built_text(survey.source)) {
         return Vec::new();
     }
 
@@ -127,8 +125,7 @@ fn missing_tools<'a>(survey: &Survey<'_>, package: &'a Value, command: &str) -> 
 
 /// True if a compose file says how the image starts, and its entrypoint may run the migrations.
 fn may_migrate(survey: &Survey<'_>, draft: &Draft) -> bool {
-    draft.variables_without_value.is_some()
-        && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
+    draft.variables_without_value.is_some() && dockerfile::built_text(survey.source).contains("ENTRYPOINT")
 }
 
 /// The commands of the processes, with the scripts and shell files that they call.
@@ -138,7 +135,7 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         .iter()
         .filter_map(|process| match &process.program {
             Program::Shell(command) => Some(command.clone()),
-            Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
+            Program::Image(_) => Some(dockerfile::built_text(survey.source)),
             Program::Files(_) | Program::Pages(_) => None,
         })
         .collect();

@@ -8,7 +8,7 @@ use common::manifest::{Fault, parse_foreign};
 
 use super::scope::{ENV_FILE, FILE_LIST, Scope, read_file};
 use super::service::{Layer, Service, relative};
-use crate::{DetectionError, Source};
+use crate::source::{DetectionError, Source};
 
 /// The most files to read, counting repetitions. Real projects have a dozen; this ends cycles.
 const READS_MAX: usize = 200;
@@ -39,7 +39,7 @@ impl Document {
         let mut document = Self::default();
         let listed = scope
             .value(FILE_LIST)
-            .or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned())
+            .or_else(|| source.existing.variables.get(FILE_LIST).cloned())
             .filter(|files| !files.is_empty());
         let paths =
             listed.as_deref().unwrap_or(file).split(':').map(|path| relative(path).unwrap_or_else(|| path.to_owned()));

@@ -11,8 +11,8 @@ use serde_json::json;
 use super::scope::{escape, required};
 use super::service::{Layer, Service};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::{Draft, Keys};
+use crate::draft::{Draft, Keys};
+use crate::source::DetectionError;
 
 /// Files of the machine that only set the time zone.
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
@@ -342,6 +342,6 @@ pub(super) fn warn_nested(services: &[(&Service, Mounts)], draft: &mut Draft) {
 }
 
 /// The source of a mount, a config or a secret; in the short form, its whole text.
-pub(super) fn source_of(node: &Node) -> Option<&str> {
+fn source_of(node: &Node) -> Option<&str> {
     node.get("source").unwrap_or(node).text()
 }

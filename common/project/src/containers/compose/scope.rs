@@ -10,7 +10,8 @@ use common::application::image::interpolation::{Interpolated, Part, interpolate,
 use common::manifest::variable_name;
 use common::secret::{SecretFormat, is_secret_name, texts_to_mask};
 
-use crate::{ComposeSettings, DetectionError, Source};
+use crate::draft::settings::ComposeSettings;
+use crate::source::{DetectionError, Source};
 
 /// The file with the values for `${NAME}`.
 pub(super) const ENV_FILE: &str = ".env";
@@ -56,15 +57,15 @@ impl Scope {
     }
 
     pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, DetectionError> {
-        let existing = source.compose.existing.iter();
-        let stored = existing.clone().flat_map(|existing| existing.variables.clone()).filter(|(name, value)| {
+        let variables = &source.existing.variables;
+        let stored = variables.clone().into_iter().filter(|(name, value)| {
             source.compose.follows_settings && !value.is_empty() && !is_secret_name(name) && !value.contains("${{")
         });
 
         Ok(Self {
             stored: stored.collect(),
             local: read_file(source, ENV_FILE)?.unwrap_or_default(),
-            existing: existing.flat_map(|existing| existing.variables.keys().cloned()).collect(),
+            existing: variables.keys().cloned().collect(),
             ..Self::without_files(name)
         })
     }

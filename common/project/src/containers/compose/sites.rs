@@ -5,9 +5,9 @@ use common::application::image::is_http_port;
 
 use super::service::{COMPLETED, Port, Service, Site};
 use super::translation::Translation;
-use crate::DetectionError;
-use crate::plan::draft::Draft;
-use crate::plan::draft::database::Database;
+use crate::draft::Draft;
+use crate::draft::database::Database;
+use crate::source::DetectionError;
 
 /// The choice that makes no service public.
 const NO_SITE: &str = "none";
@@ -79,7 +79,7 @@ impl Translation<'_> {
 
     /// The sites of the running application, which keep their hostnames; none if no site of it is in the file.
     fn running_sites(&self) -> Option<Vec<Site>> {
-        let types = &self.source.compose.existing?.types;
+        let types = &self.source.existing.types;
         let sites = self.running().filter_map(|service| {
             let running = types.get(&service.label())?;
             let ports = self.known_ports(service);

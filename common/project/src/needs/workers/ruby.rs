@@ -1,10 +1,11 @@
 //! The workers of Sidekiq, Solid Queue and GoodJob. None of them needs a separate process for scheduled jobs.
 
+use common::pattern::pattern;
+
 use super::broker::Broker;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use crate::draft::Draft;
 use crate::needs::{Survey, background};
-use crate::pattern::pattern;
-use crate::plan::draft::Draft;
 
 /// The adapter of Active Job in production.
 struct Adapter<'a> {
@@ -75,7 +76,7 @@ struct DatabaseQueue {
 impl DatabaseQueue {
     fn find(&self, survey: &Survey<'_>, equivalent_pattern: &str, draft: &Draft) -> Option<Work> {
         let Adapter { name, place } = adapter(survey)?;
-        if name != self.adapter || background::rails_queue_in_server(survey.source, survey.existing, draft).is_some() {
+        if name != self.adapter || background::rails_queue_in_server(survey.source, draft).is_some() {
             return None;
         }
 
