@@ -5,6 +5,7 @@ pub(crate) mod cron;
 pub(crate) mod database;
 pub(crate) mod member;
 pub(crate) mod needs;
+pub(crate) mod pinned;
 pub(crate) mod programs;
 pub(crate) mod settings;
 
@@ -76,6 +77,8 @@ pub(crate) struct Draft {
     pub(crate) release_commands: Vec<Command>,
     /// The processes.
     pub(crate) processes: Vec<Process>,
+    /// The types of the running manifest that only pins keep.
+    pub(crate) pinned_types: Vec<Value>,
     /// The databases.
     pub(crate) databases: Vec<Database>,
     /// The Debian packages, each with the file that it comes from.

@@ -4,7 +4,8 @@
 //!
 //! ```text
 //! choice        route         chooses the files to build from; start reading here
-//! result        manifest      writes a draft as manifest.yml and as a plan, with the reason behind each line
+//! result        pins          the running values that stay when the rules change
+//!               manifest      writes a draft as manifest.yml and as a plan, with the reason behind each line
 //! conclusions   built_image   a Dockerfile that is built as an image
 //!               platforms     Procfile, fly.toml, dotcloud.yml …
 //!               containers    compose files, and Dockerfiles that are translated
@@ -29,6 +30,7 @@ mod formats;
 mod languages;
 mod manifest;
 mod needs;
+pub mod pins;
 mod platforms;
 mod route;
 mod source;

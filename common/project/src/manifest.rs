@@ -4,11 +4,13 @@ mod plan;
 pub(crate) mod write;
 
 use common::plan::{PlanItem, PlanItemKind};
+use common::suggestions::FORMAT_7_PLAN;
 
-use crate::draft::Draft;
 use crate::draft::needs::Needs;
 use crate::draft::settings::ComposeSettings;
+use crate::draft::{Draft, pinned};
 use crate::source::existing::ExistingApplication;
+use crate::source::pins::PlanRecord;
 
 /// The conclusions about a project.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +24,6 @@ pub struct DetectedProject {
     pub settings: ComposeSettings,
     /// The variables that must be generated or asked for.
     pub needs: Needs,
-    /// True if the cluster should observe the application's start.
-    pub is_observed: bool,
 }
 
 impl DetectedProject {
@@ -40,12 +40,17 @@ impl DetectedProject {
 
 /// Writes the manifest and the plan of a draft.
 pub(crate) fn finish(mut draft: Draft, existing: &ExistingApplication) -> DetectedProject {
+    pinned::apply(&mut draft, existing.record.pins());
+    // Upgrade from format 7: its pacemakers recognize a plan by these variables.
+    if existing.record == PlanRecord::Format7 && std::mem::take(&mut draft.is_observed) {
+        FORMAT_7_PLAN.into_iter().for_each(|(name, value)| draft.set(name, value));
+    }
     draft.finalize(existing);
+
     DetectedProject {
         plan: plan::items(&draft),
-        manifest: write::manifest(&draft),
+        manifest: write::manifest(&draft, &existing.record),
         settings: draft.settings,
         needs: draft.needs,
-        is_observed: draft.is_observed,
     }
 }

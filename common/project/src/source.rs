@@ -1,6 +1,7 @@
 //! The input of recognition: the files of a project, the cluster's abilities, and the user's choices.
 
 pub(crate) mod existing;
+pub(crate) mod pins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -11,14 +11,6 @@ use crate::node::Role;
 use crate::protocol::ProtocolVersion;
 use crate::time::{Span, Timestamp};
 
-/// Show the protocol version that the cluster has adopted.
-pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolVersion>> = Endpoint::get(
-    "/v1/protocol",
-    "read the cluster's protocol version",
-    "Show the protocol version that all pacemakers have adopted",
-)
-.in_any_scope();
-
 /// Check whether this pacemaker serves all acknowledged changes. Outside `/v1`, for supervisors and load balancers.
 pub const READY: Endpoint<(), NoQuery, (), Text> = Endpoint::get(
     "/readyz",
@@ -48,6 +40,9 @@ pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolView>> = Endpoint::ge
 pub struct ProtocolView {
     /// The version.
     pub protocol: ProtocolVersion,
+    /// The version that the pacemakers have adopted, even if a heart lacks it.
+    // Upgrade from format 7: its pacemakers do not send it.
+    pub adopted: Option<ProtocolVersion>,
 }
 
 /// Show the state of each pacemaker, and any problems.

@@ -72,7 +72,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         services: BTreeMap::new(),
         standalone: false,
         is_server: false,
- is_observed: false,
+        is_observed: false,
         exclusive: false,
         home: None,
         logs: None,

@@ -337,7 +337,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         services: BTreeMap::new(),
         standalone: false,
         is_server: false,
- is_observed: false,
+        is_observed: false,
         exclusive: false,
         home: None,
         logs: None,

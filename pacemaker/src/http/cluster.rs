@@ -95,11 +95,11 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
     api.catch_up().await;
     // Without a leader, the request that follows waits for one, or fails with the better message.
     let reports = api.reports().await.unwrap_or_default();
-    let protocol = api.read(|state| {
+    Ok(api.read(|state| {
         let live_hearts = reports.hearts.iter().filter(|(node, _)| !state.is_silent(**node));
-        live_hearts.map(|(_, heart)| heart.report.protocol).fold(state.protocol(), Ord::min)
-    });
-    Ok(ProtocolView { protocol })
+        let protocol = live_hearts.map(|(_, heart)| heart.report.protocol).fold(state.protocol(), Ord::min);
+        ProtocolView { protocol, adopted: Some(state.protocol()) }
+    }))
 }
 
 async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {

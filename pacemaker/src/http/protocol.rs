@@ -1,8 +1,6 @@
 //! The protocol version of each node's program, and which programs are too old for a pacemaker.
 
-use std::sync::Arc;
-
-use common::api::{DeployRequest, PROTOCOL_HEADER, ProblemCode, cluster, nodes, routes};
+use common::api::{DeployRequest, PROTOCOL_HEADER, ProblemCode, nodes, routes};
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
 use common::protocol::{Feature, ProtocolVersion};
@@ -11,20 +9,11 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_views::releases::plan::last_release;
 
 use crate::http::Api;
-use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 
 /// The endpoints through which a node takes part in the cluster.
 const ROUTES_OF_AGENTS: [&str; 4] =
     [nodes::REGISTER.path, nodes::REPORT.path, nodes::ASSIGNMENT.path, routes::TABLE.path];
-
-pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&cluster::PROTOCOL, adopted)]
-}
-
-async fn adopted(api: Arc<Api>, _: Call) -> ApiResult<ProtocolVersion> {
-    Ok(api.read(pacemaker_core::State::protocol))
-}
 
 /// Refuses the plan of an older `pm` for an application that a newer one has planned.
 // Upgrade from format 7: its `pm` takes such an application for one without a plan, and would drop its migrations.
@@ -39,8 +28,7 @@ pub(super) fn check_planner(api: &Api, headers: &HeaderMap, request: &DeployRequ
     };
 
     let name = &checked.spec.application;
-    let running =
-        api.read(|state| Some(last_release(state.deployed_to(&request.workspace, name)?)?.manifest.clone()));
+    let running = api.read(|state| Some(last_release(state.deployed_to(&request.workspace, name)?)?.manifest.clone()));
     if running.is_some_and(|manifest| common::manifest::has_recorded_plan(&manifest)) {
         return Err(too_old(format!("A newer pm has planned `{name}`: install the new pm on this machine.")));
     }

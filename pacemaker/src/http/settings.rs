@@ -13,9 +13,9 @@ use common::assignment::service_credentials;
 use common::credentials::references;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
+use common::protocol::Feature;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{Settings, VariableName};
-use common::protocol::Feature;
 use common::suggestions::records_generation;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome, RevealVariable, SettingChanges};
@@ -154,9 +154,7 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
     let Some(original) = original else { return Vec::new() };
 
     let mut views = inherited_variables(state, original);
-    views.retain(|view| {
-        records_generation(view.name.as_str()) || view.source.as_deref() == Some("workspace")
-    });
+    views.retain(|view| records_generation(view.name.as_str()) || view.source.as_deref() == Some("workspace"));
     views
 }
 

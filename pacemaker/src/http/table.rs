@@ -12,7 +12,7 @@ use crate::http::endpoint::{Route, raw_route};
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster, cluster_backups, crons, disks,
     dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains, log_search, moves, network, nodes,
-    notifications, offers, openapi, packages, plans, problems, proofs, protection, protocol, read_only, recovery, registries,
+    notifications, offers, openapi, packages, plans, problems, proofs, protection, read_only, recovery, registries,
     rehearsals, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor, services, sessions,
     settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens, why, workspaces,
 };
@@ -79,7 +79,6 @@ pub(crate) fn endpoints() -> Vec<Route> {
         offers::endpoints,
         packages::endpoints,
         plans::endpoints,
-        protocol::endpoints,
         replicas::endpoints,
     ];
     resources.into_iter().flat_map(|endpoints| endpoints()).collect()

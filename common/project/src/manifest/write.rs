@@ -10,6 +10,7 @@ use crate::draft::cron::{Cron, CronAction};
 use crate::draft::database::Database;
 use crate::draft::programs::with_exec;
 use crate::draft::{Command, Draft, Language, Process, Program, StopSettings};
+use crate::source::pins::{PlanRecord, RULES};
 
 /// The beginning of the line with the kept paths.
 const KEEP_LINE_PREFIX: &str = "  keep: [";
@@ -24,13 +25,14 @@ pub fn without_suggestions(manifest: &str) -> String {
 }
 
 /// The text of the manifest.
-pub(crate) fn manifest(draft: &Draft) -> String {
+pub(crate) fn manifest(draft: &Draft, record: &PlanRecord) -> String {
     let mut text =
         "# What pm concluded from this project's files. Correct anything that is wrong.\nmanifest: {format: 1}\n\
          application:\n"
             .to_owned();
     // Writing to a string cannot fail.
     write_application(&mut text, draft)
+        .and_then(|()| write_record(&mut text, record))
         .and_then(|()| write_instances(&mut text, draft))
         .and_then(|()| write_services(&mut text, draft))
         .unwrap_or_default();
@@ -48,6 +50,10 @@ fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
     }
     if let Some(reason) = &draft.stops_previous_release {
         writeln!(text, "  keep_warm: false   # {reason}; the previous release would keep running background tasks")?;
+    }
+
+    if draft.is_observed {
+        writeln!(text, "  observe: true   # check the first page, and correct a first start")?;
     }
 
     write_variables(text, "  ", &draft.env)?;
@@ -91,6 +97,14 @@ fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
     Ok(())
 }
 
+fn write_record(text: &mut String, record: &PlanRecord) -> fmt::Result {
+    let PlanRecord::Pins(pins) = record else {
+        return Ok(());
+    };
+    let pins: BTreeMap<String, &str> = pins.iter().map(|pin| (pin.subject.to_string(), &*pin.fingerprint)).collect();
+    writeln!(text, "  plan: {}", serde_json::json!({ "rules": RULES, "pins": pins }))
+}
+
 fn write_instances(text: &mut String, draft: &Draft) -> fmt::Result {
     writeln!(text, "instances:")?;
     for process in &draft.processes {
@@ -125,7 +139,7 @@ fn write_instances(text: &mut String, draft: &Draft) -> fmt::Result {
             write_cron(text, cron)?;
         }
     }
-    Ok(())
+    draft.pinned_types.iter().try_for_each(|instance_type| writeln!(text, "  - {instance_type}   # pinned"))
 }
 
 fn write_cron(text: &mut String, cron: &Cron) -> fmt::Result {

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use common::application::keep::KeptPath;
 
+use super::pins::PlanRecord;
+
 /// The parts of an application that its project need not provide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExistingApplication {
@@ -26,6 +28,8 @@ pub struct ExistingApplication {
     pub dockerfile: Option<String>,
     /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
+    /// What its next manifest records, including the running values that stay.
+    pub record: PlanRecord,
 }
 
 impl ExistingApplication {

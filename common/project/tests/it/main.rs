@@ -13,6 +13,8 @@ mod languages;
 #[cfg(test)]
 mod needs;
 #[cfg(test)]
+mod pins;
+#[cfg(test)]
 mod projects;
 #[cfg(test)]
 mod snapshots;

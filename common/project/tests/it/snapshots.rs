@@ -54,9 +54,6 @@ fn describe(project: &DetectedProject) -> String {
         Some(topic) => format!("[{topic:?}] {item}"),
         None => format!("[{:?}] {item}", item.kind),
     }));
-    if project.is_observed {
-        lines.push("[Observed]".to_owned());
-    }
     lines.extend(fields("Needs", &project.needs));
     lines.extend(fields("Settings", &project.settings));
     lines.extend(

@@ -115,8 +115,8 @@ async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, start
 
     let subject = assigned.subject.clone();
     let check = move || {
- keep::check_no_new_database(&directory, started, &subject)?;
- keep::check_no_lost_database(&directory, started, &subject)
+        keep::check_no_new_database(&directory, started, &subject)?;
+        keep::check_no_lost_database(&directory, started, &subject)
     };
     keep::blocking(move || Ok(check())).await?
 }

@@ -76,7 +76,7 @@ const PURE: [&str; 4] = ["common", "pacemaker-core", "pacemaker-views", "project
 const LAYERED: [&str; 2] = ["pacemaker/core/src/", "pacemaker/views/src/"];
 
 /// The modules of `common/project`, from the bottom up. The header of its `lib.rs` draws them.
-const PROJECT_LAYERS: [&str; 12] = [
+const PROJECT_LAYERS: [&str; 13] = [
     "source",
     "formats",
     "evidence",
@@ -88,6 +88,7 @@ const PROJECT_LAYERS: [&str; 12] = [
     "platforms",
     "built_image",
     "manifest",
+    "pins",
     "route",
 ];
 

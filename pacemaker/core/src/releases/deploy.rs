@@ -10,12 +10,12 @@ use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::origin::Origin;
+use common::protocol::Feature;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
 use common::time::Timestamp;
 use common::version_checks::{check_spec, crons_of};
-use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{check_cron_key, check_idle, check_instances, check_version_limit, instances_of};

@@ -215,7 +215,6 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("put", common::api::network::SET_ADDRESSES.path, User(Admin)),
     ("post", runtimes::INSTALL.path, User(Admin)),
     ("get", runtimes::LIST.path, Anywhere(Viewer)),
-    ("get", common::api::cluster::PROTOCOL.path, Anywhere(Viewer)),
     ("get", common::api::plans::RUNNING.path, User(Developer)),
     ("get", common::api::plans::SOURCE.path, User(Developer)),
     ("get", runtimes::VERSIONS.path, Anywhere(Viewer)),

@@ -144,7 +144,7 @@ pub(super) fn instance_of(
         // A managed server has a port, although no router uses it.
         standalone: spec.standalone && application.serves.is_none(),
         is_server: application.serves.is_some(),
- is_observed: pacemaker_core::lookups::plans::is_observed(state, &version.spec),
+        is_observed: pacemaker_core::lookups::plans::is_observed(state, &version.spec),
         // Before protocol version 3, only managed servers ran without a lease.
         exclusive: needs_lease(state, version, spec) && application.serves.is_none(),
         home: version.home(),

@@ -79,7 +79,7 @@ pub fn task(
         services: BTreeMap::new(),
         standalone: true,
         is_server: false,
- is_observed: false,
+        is_observed: false,
         exclusive: false,
         home: Some(HOME.to_owned()),
         logs: None,

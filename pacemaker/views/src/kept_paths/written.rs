@@ -37,7 +37,12 @@ impl WrittenFilesRule {
     pub fn of_job(state: &State, id: JobId) -> Option<Self> {
         let job = state.job(id)?;
         let application = state.applications().get(&job.application)?;
-        Self::between(state, application, application.current_version()?, application.versions.get(&job.version_number)?)
+        Self::between(
+            state,
+            application,
+            application.current_version()?,
+            application.versions.get(&job.version_number)?,
+        )
     }
 
     /// The paths of an instance that the switch keeps. `data_paths` keep its databases and keys.

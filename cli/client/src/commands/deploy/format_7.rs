@@ -3,37 +3,43 @@
 
 use std::collections::BTreeSet;
 
-use common::api::{ProblemCode, cluster};
+use common::api::{ApplicationView, cluster};
 use common::protocol::Feature;
 use common::suggestions::FORMAT_7_PLAN;
-use project::ExistingApplication;
 
+use super::needs::fetch_variables;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
 
 /// True if the cluster still has the protocol version of format 7.
 pub(super) async fn is_in_use(connection: &Connection, action: &str) -> CommandResult<bool> {
-    match connection.get(&cluster::PROTOCOL, (), action).await {
-        Ok(protocol) => Ok(!protocol.supports(Feature::OnePlan)),
-        Err(error) if error.code == ProblemCode::PathNotFound => Ok(true),
-        Err(error) => Err(error),
-    }
+    let view = connection.get(&cluster::PROTOCOL, (), action).await?;
+    Ok(view.adopted.is_none_or(|protocol| !protocol.supports(Feature::OnePlan)))
 }
 
 /// Refuses a plan that would need pins: the application has earlier rules than the last ones of format 7, or it would
 /// get other types.
-pub(super) fn check_unchanged(existing: &ExistingApplication, next: &Manifest, action: &str) -> CommandResult {
-    let spec = &next.checked.spec;
-    let has_variable = |name: &str| existing.manifest_variables.contains(name) || existing.variables.contains_key(name);
-    let is_marked = |name: &str| spec.instance_types.iter().any(|spec| spec.env.contains_key(name));
-    let has_same_rules = FORMAT_7_PLAN.iter().all(|(name, _)| has_variable(name) || !is_marked(name));
+pub(super) async fn check_unchanged(
+    connection: &Connection,
+    before: &ApplicationView,
+    next: &Manifest,
+    action: &str,
+) -> CommandResult {
+    let last = before.current.or(before.previous);
+    let Some(release) = before.versions.iter().find(|version| Some(version.number) == last) else {
+        return Ok(());
+    };
 
-    let types: BTreeSet<&str> = spec.instance_types.iter().map(|spec| spec.name.as_str()).collect();
-    let has_same_types = existing.types.keys().map(String::as_str).eq(types);
+    let next_types = &next.checked.spec.instance_types;
+    let variables = fetch_variables(connection, before, action).await?;
+    let had_variable = |name: &str| variables.iter().any(|variable| variable.name.as_str() == name);
+    let has_variable = |name: &str| next_types.iter().any(|spec| spec.env.contains_key(name));
+    let has_same_rules = FORMAT_7_PLAN.iter().all(|(name, _)| had_variable(name) || !has_variable(name));
 
-    let has_run = existing.kept.is_some();
-    if !has_run || (has_same_rules && has_same_types) {
+    let names: BTreeSet<_> = next_types.iter().map(|spec| &spec.name).collect();
+    let has_same_types = names == release.instance_types.iter().map(|spec| &spec.name).collect();
+    if has_same_rules && has_same_types {
         return Ok(());
     }
 

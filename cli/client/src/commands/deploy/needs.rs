@@ -75,7 +75,6 @@ fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing:
     }
 
     for setting in settings {
-        let is_of_manifest = setting.source.as_deref() == Some("manifest");
         let name = &setting.name;
 
         // Until a deployment creates a service, only its variables show that it exists.
@@ -96,8 +95,6 @@ fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing:
             }
         } else if setting.source.is_none_or(|source| source == "workspace") {
             existing.variables.insert(name.to_string(), setting.value.unwrap_or_default());
-        } else if is_of_manifest {
-            existing.manifest_variables.insert(name.to_string());
         }
     }
 }

@@ -32,7 +32,7 @@ impl PinSearch<'_> {
         next: &Manifest,
         conclude: impl Fn(&Path) -> CommandResult<Manifest>,
     ) -> CommandResult<Vec<Pin>> {
-        let Some(comparison) = Comparison::new(self.running, &outline(next)) else {
+        let Some(comparison) = Comparison::new(self.running, outline(next)) else {
             return Ok(Vec::new());
         };
 

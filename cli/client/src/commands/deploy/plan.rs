@@ -46,7 +46,8 @@ impl Plan {
         let label = deployment.label.clone().unwrap_or_else(|| directory.display().to_string());
         let action = format!("deploy `{name}` from {label} to workspace `{}`", connection.workspace);
 
-        let RecognizedProject { manifest, previous_plan } = recognize_for_cluster(connection, arguments, manifest).await?;
+        let RecognizedProject { manifest, previous_plan } =
+            recognize_for_cluster(connection, arguments, manifest).await?;
         let before = application_before(connection, &name).await;
 
         let items = items_of(connection, &manifest, before.as_ref());

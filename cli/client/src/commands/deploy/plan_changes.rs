@@ -27,7 +27,17 @@ impl PlanChanges {
 
 /// True if the plan says the same, perhaps for another line of the file.
 fn contains(plan: &[PlanItem], wanted: &PlanItem) -> bool {
-    plan.iter().any(|item| item.text == wanted.text && item.file == wanted.file)
+    plan.iter().any(|item| statement(item) == statement(wanted) && item.file == wanted.file)
+}
+
+/// The text of an item. A version is followed by its reason, which is another one from the second deployment on.
+fn statement(item: &PlanItem) -> &str {
+    match item.text.split_once(", ") {
+        Some((version, reason)) if item.topic == Some(PlanTopic::Language) && !reason.starts_with("version ") => {
+            version
+        }
+        Some(_) | None => &item.text,
+    }
 }
 
 /// False for a line that only a first deployment has, such as that about a new database or a generated secret. A

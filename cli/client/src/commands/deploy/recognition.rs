@@ -74,7 +74,7 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
             any_dockerfile.dockerfile = Some("");
 
             detect(&ExistingApplication::default())
-.or_else(|_| detect(&configured))
+                .or_else(|_| detect(&configured))
                 .or_else(|_| manifest::detect(action, directory, name, any_dockerfile))
                 .map_err(|_| error)
         }),
@@ -169,8 +169,10 @@ pub(super) async fn recognize_for_cluster(
 
     let mut running = RunningPlan::default();
     if is_format_7 {
-        if !arguments.replan {
-            format_7::check_unchanged(&planner.existing, &detected, action)?;
+        if let Some(before) = before
+            && !arguments.replan
+        {
+            format_7::check_unchanged(connection, before, &detected, action).await?;
         }
     } else if let Some(before) = before {
         running = connection.get(&plans::RUNNING, before.id, action).await?;

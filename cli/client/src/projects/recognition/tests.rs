@@ -91,7 +91,7 @@ fn folder(name: &str) -> PathBuf {
 
 /// All messages about a folder, and its manifest.
 fn output_for(name: &str) -> String {
-    let options = RecognitionOptions { existing: None, ..RecognitionOptions::new(project::Approach::Language) };
+    let options = RecognitionOptions::new(project::Approach::Language);
     match recognise(&folder(name), None, options) {
         Err(unknown) => unknown.to_string(),
         Ok(detected) => {
