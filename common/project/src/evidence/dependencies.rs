@@ -1,10 +1,14 @@
 //! The packages that a project depends on, in any language.
 
+mod python;
+mod range;
+
 use std::collections::BTreeMap;
 
 use common::pattern::{capture, pattern};
 use serde_json::Value;
 
+use self::python::{Requirement, Selection};
 use crate::evidence::dockerfile;
 use crate::source::Source;
 
@@ -22,8 +26,15 @@ const REQUIREMENTS_FILES: [&str; 5] = [
 pub(crate) struct Dependency {
     /// The file that names it.
     pub(crate) file: String,
-    /// The numbers of its version, if that is fixed.
-    pub(crate) version: Vec<u32>,
+    /// The newest version that the project allows, if it has a limit. For `<5`, that is 4 and two times `u32::MAX`.
+    newest_version: Option<[u32; 3]>,
+}
+
+impl Dependency {
+    /// True if the project only allows versions before this one.
+    pub(crate) fn is_older_than(&self, version: &[u32]) -> bool {
+        self.newest_version.is_some_and(|newest| newest.as_slice() < version)
+    }
 }
 
 /// The packages by their names, in lower case and with hyphens.
@@ -46,60 +57,58 @@ impl Dependencies {
         let mut dependencies = Self::default();
         for line in source.text("Gemfile").unwrap_or_default().lines() {
             if let Some(name) = capture(pattern!(r#"^\s*gem\s+['"]([\w-]+)"#), line) {
-                dependencies.insert(name, "Gemfile", "");
+                dependencies.insert(name, "Gemfile");
             }
         }
         dependencies
     }
 
-    /// The packages of the requirements files, `pyproject.toml` and `Pipfile`. An extra, such as the `redis` of
-    /// `celery[redis]`, counts as a package.
+    /// The packages of the requirements files, `pyproject.toml`, `Pipfile` and setuptools. An extra, such as the
+    /// `redis` of `celery[redis]`, counts as a package.
     pub(crate) fn python(source: &Source<'_>) -> Self {
-        Self::of_python(source, without_optional)
+        Self::of_python(source, Selection::Production)
     }
 
     /// Python's packages for a build by the project's `Dockerfile`, which may install optional packages too.
     pub(crate) fn python_of_dockerfile(source: &Source<'_>) -> Self {
         let extras = pattern!(r"install [^\n]*\.\[|--(all-)?(extras?|groups?)\b|--with\b");
         if extras.is_match(&dockerfile::built_text(source)) {
-            Self::of_python(source, str::to_owned)
+            Self::of_python(source, Selection::All)
         } else {
             Self::python(source)
         }
     }
 
-    /// Reads Python's packages. `installed` returns the part of a TOML file that counts.
-    fn of_python(source: &Source<'_>, installed: fn(&str) -> String) -> Self {
-        let mut dependencies = Self::default();
-        let requirement = pattern!(
-            r#"(?m)(?:^[ \t]*|["'])([A-Za-z][\w.-]*)(?:\[([\w, -]*)\])?[ \t]*(?:[=~]=[ \t]*([\d.]+)|[<>=!;@#("'\r]|$)"#
-        );
-        let mut files = requirements_file(source).map_or_else(Vec::new, |top| included(source, top));
-        files.extend(["pyproject.toml", "Pipfile"].map(str::to_owned));
+    fn of_python(source: &Source<'_>, selection: Selection) -> Self {
+        let requirements = python::requirements(source, selection);
 
-        for file in files {
-            let mut text = source.text(&file).unwrap_or_default();
-            if !file.ends_with(".txt") {
-                text = installed(&text);
+        let mut dependencies = Self::default();
+        for Requirement { name, extras, file, .. } in requirements.iter().filter(|listed| !listed.is_constraint) {
+            dependencies.insert(name, file);
+            if name.starts_with("psycopg2") {
+                dependencies.insert("psycopg2", file);
             }
-            for captures in requirement.captures_iter(&text) {
-                let group = |index| captures.get(index).map_or("", |text| text.as_str());
-                let name = group(1);
-                let extras = group(2);
-                let version = group(3);
-                dependencies.insert(name, &file, version);
-                if name.starts_with("psycopg2") {
-                    dependencies.insert("psycopg2", &file, "");
-                }
-                if name.eq_ignore_ascii_case("flask-redis") {
-                    dependencies.insert("redis", &file, "");
-                }
-                for extra in extras.split(',') {
-                    dependencies.insert(extra.trim(), &file, "");
-                }
+            if name.eq_ignore_ascii_case("flask-redis") {
+                dependencies.insert("redis", file);
+            }
+            for extra in extras {
+                dependencies.insert(extra, file);
             }
         }
 
+        for requirement in &requirements {
+            dependencies.limit(requirement);
+        }
+        dependencies
+    }
+
+    /// The packages of one of Python's lock files, with the packages that they need. Other files have none.
+    pub(crate) fn python_locked(source: &Source<'_>, file: &str) -> Self {
+        let mut dependencies = Self::default();
+        for requirement in python::locked(source, file) {
+            dependencies.insert(&requirement.name, file);
+            dependencies.limit(&requirement);
+        }
         dependencies
     }
 
@@ -110,17 +119,21 @@ impl Dependencies {
         let mut dependencies = Self::default();
         let lists = keys.iter().filter_map(|key| json.get(key)?.as_object());
         for name in lists.flat_map(|list| list.keys()) {
-            dependencies.insert(name, file, "");
+            dependencies.insert(name, file);
         }
         dependencies
     }
 
-    fn insert(&mut self, name: &str, file: &str, version: &str) {
-        let name = name.to_ascii_lowercase().replace('_', "-");
-        self.0.entry(name).or_insert_with(|| Dependency {
-            file: file.to_owned(),
-            version: version.split('.').map_while(|number| number.parse().ok()).collect(),
-        });
+    fn insert(&mut self, name: &str, file: &str) {
+        self.0.entry(normalize(name)).or_insert_with(|| Dependency { file: file.to_owned(), newest_version: None });
+    }
+
+    /// Lowers the newest version of a package to what a requirement allows.
+    fn limit(&mut self, requirement: &Requirement) {
+        if let Some(package) = self.0.get_mut(&normalize(&requirement.name)) {
+            let limits = [package.newest_version, range::newest_version(&requirement.range)];
+            package.newest_version = limits.into_iter().flatten().min();
+        }
     }
 
     /// The first of the packages in `names`, which `|` separates, that the project has.
@@ -134,21 +147,8 @@ impl Dependencies {
     }
 }
 
-/// A TOML file without the packages that a build for production does not install.
-fn without_optional(text: &str) -> String {
-    let optional = pattern!(
-        r"^\[(project\.optional-dependencies|dependency-groups|dev-packages|tool\.poetry\.(extras|group|dev-))"
-    );
-    let mut is_optional = false;
-
-    text.split_inclusive('\n')
-        .filter(|line| {
-            if line.starts_with('[') {
-                is_optional = optional.is_match(line);
-            }
-            !is_optional && !pattern!(r"optional *= *true").is_match(line)
-        })
-        .collect()
+fn normalize(name: &str) -> String {
+    name.to_ascii_lowercase().replace('_', "-")
 }
 
 /// The file with the requirements for production.

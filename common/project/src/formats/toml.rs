@@ -17,7 +17,8 @@ pub(crate) fn toml_list(file: &str, keys: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn toml_value<'a>(file: &'a str, keys: &[&str]) -> Option<DeValue<'a>> {
+/// The value under these keys of a TOML file; without keys, the whole file.
+pub(crate) fn toml_value<'a>(file: &'a str, keys: &[&str]) -> Option<DeValue<'a>> {
     let root = DeValue::Table(DeTable::parse(file).ok()?.into_inner());
     let value = keys.iter().try_fold(&root, |value, key| {
         let first = value.as_array().and_then(|items| items.first());

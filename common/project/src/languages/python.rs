@@ -108,7 +108,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
     let reason = packages(source).map_or("manage.py", |(file, _)| file);
     draft.language = Some(VERSION_SOURCE.language(source, draft, declared_version(source), reason));
-    wheels::fit(source, &Dependencies::python(source), draft);
+    wheels::fit(source, reason, draft);
     draft.set("PYTHONUNBUFFERED", "1");
 }
 
@@ -210,12 +210,8 @@ fn declared_version(source: &Source<'_>) -> Option<(String, &'static str)> {
 
 /// The version of Python that a project asks for.
 fn required_version(project: &str) -> Option<String> {
-    let range = project.lines().find_map(|line| {
-        let (name, value) = line.split_once('=')?;
-        ["requires-python", "python"].contains(&name.trim()).then_some(value)
-    })?;
-    let without_comment = range.split('#').next()?.trim();
-    Some(without_comment.trim_matches(['"', '\'']).to_owned())
+    toml_text(project, &["project", "requires-python"])
+        .or_else(|| toml_text(project, &["tool", "poetry", "dependencies", "python"]))
 }
 
 /// The Django settings file that contains this text outside comments.
@@ -232,6 +228,8 @@ pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 }
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
-    let is_installed = |dependency: &Dependency| dependency.file != "pyproject.toml" && dependency.file != "Pipfile";
+    let is_installed = |dependency: &Dependency| {
+        !["pyproject.toml", "Pipfile", "setup.cfg", "setup.py"].contains(&dependency.file.as_str())
+    };
     Dependencies::python(source).get(name).is_some_and(is_installed)
 }

@@ -176,7 +176,7 @@ fn candidates(survey: &Survey<'_>, path: String, text: &str) -> Vec<String> {
     if !is_relative_url {
         vec![path]
     } else if let Some(package) = survey.packages.get("flask-sqlalchemy") {
-        let is_old = package.version.first().is_some_and(|major| *major < 3);
+        let is_old = package.is_older_than(&[3]);
         let application = if is_old { survey.code.find(pattern!(r"\bFlask\(")) } else { None };
         let directory = application.map_or("instance", |call| call.file.path.rsplit_once('/').unwrap_or_default().0);
         let whole = format!("{directory}/{path}");

@@ -11,6 +11,7 @@ mod limits;
 mod migration_tools;
 mod node;
 mod own_setup;
+mod packages;
 mod platforms;
 mod production;
 mod results;

@@ -184,3 +184,40 @@ fn plan_has_the_exact_version_and_its_source() {
         assert!(reasons.iter().any(|reason| reason == expected), "{reasons:?}");
     }
 }
+
+#[test]
+fn range_of_django_does_not_get_a_python_that_is_too_new() {
+    let python_for = |files: &[(&str, &str)]| tools_of(&detect(&[files, &[START]].concat()));
+    let unlimited = python_for(&[("requirements.txt", "Django")]);
+
+    for (range, expected) in [
+        (">=4.2,<5.0", "python 3.12"),
+        (" >= 5.1, < 5.2", "python 3.13"),
+        ("<=4.2.7", "python 3.11"),
+        ("==4.2.*", "python 3.12"),
+        ("~=5.1.0", "python 3.13"),
+        ("~=5.1", &unlimited),
+        (">= 4.2, != 5.0", &unlimited),
+        ("<5; python_version < '3.10'", &unlimited),
+    ] {
+        assert_eq!(python_for(&[("requirements.txt", &format!("Django{range}"))]), expected, "{range}");
+    }
+    for (range, expected) in [("^4.2", "python 3.12"), ("~5.1", "python 3.13"), ("^4.2 || ^5", &unlimited)] {
+        let project = format!("[tool.poetry.dependencies]\nDjango = '{range}'");
+        assert_eq!(python_for(&[("pyproject.toml", &project)]), expected, "{range}");
+    }
+    assert_eq!(python_for(&[("requirements.txt", "-c limits.txt\nDjango"), ("limits.txt", "django<5")]), "python 3.12");
+}
+
+#[test]
+fn locked_django_does_not_get_a_python_that_is_too_new() {
+    let one = "[[package]]\nname = 'django'\nversion = '4.2.20'\n";
+    let two = format!("{one}[[package]]\nname = 'django'\nversion = '5.1.9'\n");
+    for (lock, expected) in [
+        (("poetry.lock", one), "python 3.12"),
+        (("uv.lock", &two), "python 3.13"),
+        (("Pipfile.lock", r#"{"default": {"django": {"version": "==4.2.20"}}}"#), "python 3.12"),
+    ] {
+        assert_eq!(tools_of(&detect(&[lock, START])), expected, "{lock:?}");
+    }
+}

@@ -60,9 +60,7 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
         .iter()
         .filter(|DependencyLimit { package: name, fixed_in, dependency, .. }| {
             // The last release of passlib is from 2020.
-            let is_old = |package: &Dependency| {
-                *name == "passlib" || (!package.version.is_empty() && package.version.as_slice() < fixed_in.as_slice())
-            };
+            let is_old = |package: &Dependency| *name == "passlib" || package.is_older_than(fixed_in);
             packages.get(name).is_some_and(is_old)
                 && !compile(&format!(r"(?mi)^{dependency}\S*? *[<>=~!@]")).is_match(&text)
         })
@@ -76,8 +74,10 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
         .concat()
 }
 
-/// Chooses an older Python if the project names none and its packages are older than the newest.
-pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
+/// Chooses an older Python if the project names none and its packages are older than the newest. The build installs
+/// the packages of `packages_file`.
+pub(super) fn fit(source: &Source<'_>, packages_file: &str, draft: &mut Draft) {
+    let packages = Dependencies::python(source);
     for (names, libraries) in LIBRARIES {
         if let Some(package) = packages.get(names) {
             for library in libraries {
@@ -86,11 +86,10 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
         }
     }
 
+    let locked = Dependencies::python_locked(source, packages_file);
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
-        let package = packages.get(name).filter(|package| !package.version.is_empty())?;
-        let version = [package.version.as_slice(), &[0; 2]].concat();
-        let (minor, _) =
-            (OLDEST_MINOR_VERSION..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
+        let package = locked.get(name).or_else(|| packages.get(name))?;
+        let (minor, _) = (OLDEST_MINOR_VERSION..).zip(releases).find(|(_, first)| package.is_older_than(*first))?;
         Some((minor, &package.file))
     });
     let Some((limit, file)) = limits.min() else {
