@@ -65,6 +65,8 @@ enum Sign {
     Package(&'static str),
     /// A file whose path matches.
     Path(&'static str),
+    /// Exactly one file whose path matches.
+    OnlyPath(&'static str),
     /// No file whose path matches.
     NoPath(&'static str),
     /// A file whose path and text match.
@@ -87,10 +89,12 @@ pub(crate) enum Output {
 /// The way in which a database gets its tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Migration {
-    /// The command, in which `{file}` is the file that identified it.
+    /// The command, in which `{file}` is the file that identified it, and `{directory}` is that file's directory.
     pub(crate) command: &'static str,
     /// A pattern for the project's own commands that do the same.
     pub(crate) equivalent_pattern: &'static str,
+    /// True if the command creates the tables straight from the models. Migrations would then fail on these tables.
+    pub(crate) skips_migrations: bool,
 }
 
 /// A framework of a project.
@@ -104,7 +108,10 @@ pub(crate) struct UsedFramework {
 impl UsedFramework {
     /// Fills in a command of its entry.
     pub(crate) fn command(&self, template: &str) -> String {
-        template.replace("{file}", &common::launch::quoted(&self.file))
+        let directory = self.file.rsplit_once('/').map_or(".", |(directory, _)| directory);
+        template
+            .replace("{file}", &common::launch::quoted(&self.file))
+            .replace("{directory}", &common::launch::quoted(directory))
     }
 }
 
@@ -133,6 +140,7 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
             match sign {
                 Sign::Package(names) => package_file = Some(&packages.get(names)?.file),
                 Sign::Path(path) => matched_file = matched_file.or(Some(path_with(path, None)?)),
+                Sign::OnlyPath(path) => matched_file = matched_file.or(Some(only_path(source, path)?)),
                 Sign::Text(path, text) => matched_file = matched_file.or(Some(path_with(path, Some(text))?)),
                 Sign::NoPath(path) if path_with(path, None).is_some() => return None,
                 Sign::NoText(path, text) if path_with(path, Some(text)).is_some() => return None,
@@ -143,6 +151,14 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
         Some(UsedFramework { framework, file })
     });
     used.collect()
+}
+
+/// The file whose path matches, unless there are several.
+fn only_path<'a>(source: &Source<'a>, path: &str) -> Option<&'a String> {
+    let path = compile(path);
+    let mut files = source.paths.iter().filter(|file| path.is_match(file));
+    let first = files.next()?;
+    files.next().is_none().then_some(first)
 }
 
 /// The command and the file of the first framework that has a server.

@@ -10,7 +10,7 @@ use crate::draft::{Command, Draft, Program};
 use crate::evidence::dependencies::keys;
 use crate::evidence::dockerfile;
 use crate::evidence::frameworks::Migration;
-use crate::languages::node;
+use crate::languages::{members, node};
 
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
@@ -23,6 +23,8 @@ const RUN_IF_NO_TABLES: &str = concat!(
     r#"child_process.execFileSync("node", [file], {stdio: "inherit"}); "#,
     "process.exit() })(process.argv[1])'",
 );
+/// Python's tools for migrations.
+const PYTHON_TOOLS: &str = "flask-migrate|flask-alembic|alembic|yoyo-migrations|sqlalchemy-migrate";
 /// The programs for migrations whose packages have other names.
 const PACKAGES_BY_PROGRAM: [(&str, &str); 4] = [
     ("mikro-orm", "@mikro-orm/cli"),
@@ -47,6 +49,11 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         return;
     }
 
+    // These migrations have no known command, and nothing may create the tables in their place.
+    let has_command = tool.is_some_and(|(_, migration)| !migration.skips_migrations);
+    let unknown_migrations = if has_command { None } else { find_migrations(survey) };
+    let wanted_script = if unknown_migrations.is_some() { &own_script } else { &migration_command };
+
     let scripts = package
         .get("scripts")
         .and_then(Value::as_object)
@@ -59,12 +66,26 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     );
     let script = scripts
         .filter(|(name, text)| {
-            migration_command.is_match(text)
+            wanted_script.is_match(text)
                 && pattern!(r"migrat|^db:").is_match(name)
                 && !unsafe_words.is_match(text)
                 && !node::script_words(&package, vec![name]).iter().any(|word| unsafe_words.is_match(word))
         })
         .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
+
+    if script.is_none()
+        && let Some(file) = unknown_migrations
+    {
+        // Other projects usually migrate in their own code.
+        let has_tool = tool.is_some() || survey.packages.has(PYTHON_TOOLS);
+        if has_tool || (storage != Storage::Files && schema_file(survey).is_some()) {
+            draft.warn(format!(
+                "{file} suggests that the project has migrations, but their command is not clear, so nothing creates \
+                 the tables: unless the application migrates when it starts, add `release: COMMAND` to a Procfile"
+            ));
+        }
+        return;
+    }
 
     let command = match (script, tool) {
         (_, None) if storage == Storage::Files => return,
@@ -90,6 +111,15 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     } else {
         draft.release_commands.push(command);
     }
+}
+
+/// A file that shows that the project has migrations, for any tool and in any directory.
+fn find_migrations<'a>(survey: &'a Survey<'_>) -> Option<&'a str> {
+    let migration = pattern!(
+        r"(?i)(^|/)((\w+[_-])?migrations?|migrate|alembic)/.+\.(sql|py|[cm]?[jt]s|json)$|(^|/)(alembic\.ini|drizzle/.+\.sql|meta/_journal\.json|migration\.sql)$"
+    );
+    let file = survey.source.paths.iter().find(|path| migration.is_match(path) && !members::is_aside(path));
+    file.or_else(|| Some(&survey.packages.get(PYTHON_TOOLS)?.file)).map(String::as_str)
 }
 
 /// The advice to migrate an image's database with a one-off command, and the step that this needs first.

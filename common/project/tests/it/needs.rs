@@ -9,6 +9,7 @@ mod guesses;
 mod install_scripts;
 mod limits;
 mod migration_tools;
+mod missed_signs;
 mod node;
 mod own_setup;
 mod packages;

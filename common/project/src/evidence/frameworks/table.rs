@@ -1,7 +1,7 @@
 //! An entry for each framework and tool. The more specific entries come first.
 
 use super::Output::{Pages, Server, SinglePage};
-use super::Sign::{NoPath, NoText, Package, Path, Text};
+use super::Sign::{NoPath, NoText, OnlyPath, Package, Path, Text};
 use super::{Framework, Migration, SECRET_LENGTH, Sign, TaskQueue, URL};
 
 /// The server of FastAPI. `{app}` is the application, which `python::server` finds.
@@ -66,7 +66,12 @@ const DEFAULT: Framework = Framework {
 };
 
 const fn migration(command: &'static str, equivalent_pattern: &'static str) -> Option<Migration> {
-    Some(Migration { command, equivalent_pattern })
+    Some(Migration { command, equivalent_pattern, skips_migrations: false })
+}
+
+/// A command that creates the tables from the models. It is only used if the project shows no sign of migrations.
+const fn from_models(command: &'static str, equivalent_pattern: &'static str) -> Option<Migration> {
+    Some(Migration { command, equivalent_pattern, skips_migrations: true })
 }
 
 const STREAMLIT: Framework = Framework {
@@ -112,14 +117,24 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("flask db upgrade", r"db upgrade"), ..DEFAULT },
     Framework { name: "Alembic", signs: &[Package("alembic"), Path(r"^alembic\.ini$"), Path(r"(^|/)versions/.+\.py$")],
         migration: migration("PYTHONPATH=.:src alembic upgrade heads", r"alembic.* upgrade"), ..DEFAULT },
+    Framework { name: "Flask-Migrate",
+        signs: &[Package("flask-migrate"), OnlyPath(r"migrations/env\.py$"), Path(r"migrations/versions/.+\.py$")],
+        migration: migration("flask db upgrade --directory {directory}", r"db upgrade"), ..DEFAULT },
+    // Without `%(here)s`, the file's paths depend on a working directory that is not known.
+    Framework { name: "Alembic",
+        signs: &[
+            Package("alembic"), OnlyPath(r"/alembic\.ini$"), Path(r"/versions/.+\.py$"),
+            Text(r"/alembic\.ini$", r"(?m)^script_location *= *%\(here\)s"),
+        ],
+        migration: migration("PYTHONPATH=.:src alembic -c {file} upgrade heads", r"alembic.* upgrade"), ..DEFAULT },
     Framework { name: "Flask-SQLAlchemy",
         signs: &[
             Package("flask-sqlalchemy"), SQLALCHEMY_CALL,
             NoPath(r"^(app|wsgi)(/__init__)?\.py$"),
         ],
-        migration: migration(NAMED_FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
+        migration: from_models(NAMED_FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
     Framework { name: "Flask-SQLAlchemy", signs: &[Package("flask-sqlalchemy"), SQLALCHEMY_CALL],
-        migration: migration(FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
+        migration: from_models(FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
 
     Framework { name: "Celery", signs: &[Package("celery")],
         queue: Some(TaskQueue::Celery), ..DEFAULT },
@@ -248,7 +263,7 @@ pub(super) const NODE: &[Framework] = &[
         migration: migration("npx prisma db migrate", r"prisma db migrate"), ..DEFAULT },
     // `init` only adds what is missing.
     Framework { name: "Prisma", signs: &[Package("prisma"), NEW_PRISMA], setup: Some("npx prisma contract emit"),
-        migration: migration("npx prisma db init", r"prisma db (init|update)"), ..DEFAULT },
+        migration: from_models("npx prisma db init", r"prisma db (init|update)"), ..DEFAULT },
     // Without migrations, `push` refuses changes that would lose data.
     Framework { name: "Prisma",
         signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
@@ -257,13 +272,13 @@ pub(super) const NODE: &[Framework] = &[
         setup: Some("npx prisma generate"), ..DEFAULT },
     Framework { name: "Prisma",
         signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
-        migration: migration("npx prisma db push", r"prisma db push"), ..DEFAULT },
+        migration: from_models("npx prisma db push", r"prisma db push"), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("pg|postgres"), OLD_DRIZZLE],
-        migration: migration("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
+        migration: from_models("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("mysql2"), OLD_DRIZZLE],
-        migration: migration("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
+        migration: from_models("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[OLD_DRIZZLE],
-        migration: migration("npx drizzle-kit push:sqlite", DRIZZLE_SCRIPT), ..DEFAULT },
+        migration: from_models("npx drizzle-kit push:sqlite", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle",
         signs: &[
             Package("drizzle-kit"), Path(r"^drizzle\.config\."),
@@ -271,7 +286,7 @@ pub(super) const NODE: &[Framework] = &[
         ],
         migration: migration("npx drizzle-kit migrate", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\.")],
-        migration: migration("npx drizzle-kit push", r"drizzle-kit push"), ..DEFAULT },
+        migration: from_models("npx drizzle-kit push", r"drizzle-kit push"), ..DEFAULT },
     Framework { name: "Knex",
         signs: &[Package("knex"), Text(KNEXFILE, r"\bdevelopment\W?:"), NoText(KNEXFILE, "production"), MIGRATIONS],
         migration: migration(
