@@ -10,6 +10,8 @@ use regex::{Captures, Regex};
 
 use crate::source::Source;
 
+pub(crate) use path::PathError;
+
 /// The most text that is read. Settings are near the top, which is read first.
 const TOTAL_MAX_BYTES: usize = 8 * 1024 * 1024;
 /// A larger file is generated.

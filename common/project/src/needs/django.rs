@@ -13,7 +13,7 @@ use super::Survey;
 use super::values::FIXED_KEY;
 use super::variables::is_remote;
 use crate::draft::{Command, Draft, generate_secret};
-use crate::evidence::code::{Code, File, Match, expression};
+use crate::evidence::code::{Code, File, Match, PathError, expression};
 use crate::evidence::frameworks::SECRET_LENGTH;
 use crate::languages::python::server::managed_wsgi;
 
@@ -250,10 +250,23 @@ impl Settings {
         }
 
         let root = self.value("MEDIA_ROOT");
-        let path = root.as_ref().and_then(|(assignment, value)| survey.code.path(assignment.file, value));
+        let path = root.as_ref().map(|(assignment, value)| survey.code.path(assignment.file, value));
+        // A variable without a default leaves the choice to the platform.
+        let only_variable = pattern!(r#"^[\w.]+[(\[]['"][A-Z_]+['"][)\]]\s*(#|$)"#);
+        if let Some((assignment, value)) = &root
+            && path == Some(Err(PathError::Computed))
+            && !only_variable.is_match(value)
+        {
+            draft.notice(format!(
+                "{}: MEDIA_ROOT is only known at run time, so the plan neither keeps nor serves that directory",
+                assignment.place()
+            ));
+            return None;
+        }
+
         let field = || survey.code.find(pattern!(r"models\.(File|Image)Field\("));
         let place = root.map(|(assignment, _)| assignment).or_else(field)?.place();
-        let directory = path.unwrap_or_else(|| "media".to_owned());
+        let directory = path.and_then(Result::ok).unwrap_or_else(|| "media".to_owned());
 
         draft.keep.retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
         draft.keep(&format!("{directory}/"), &place);

@@ -40,7 +40,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
                 && !survey.source.paths.iter().any(has_code)
         };
         let path = survey.code.path(destination.file, expression(destination.after(), &['\n', ',', ';']));
-        if let Some(path) = path.filter(is_upload) {
+        if let Some(path) = path.ok().filter(is_upload) {
             draft.keep(&path, &destination.place());
         }
     }
@@ -63,12 +63,29 @@ pub(super) fn are_hidden(source: &crate::source::Source<'_>, draft: &Draft) -> b
 
 /// True if a path is the argument of a function that may put it into any directory, such as `tmpPath("db.sqlite3")`.
 fn has_unknown_base(path: &Match<'_>) -> bool {
-    let known_functions = pattern!(
-        r"(?i)^(connect|\w*database|open|create_\w*engine|sequelize|drizzle|(get)?env|get|config|parse|sqlite\w*|init\w*)$"
-    );
+    let known_functions =
+        pattern!(r"(?i)^(connect|\w*database|open|create_\w*engine|sequelize|drizzle|config|parse|sqlite\w*|init\w*)$");
     let line = path.line();
     let before = line.split(path.group(0)).next().unwrap_or_default();
     capture(pattern!(r"(\w+)\( *$"), before).is_some_and(|function| !known_functions.is_match(function))
+}
+
+/// True if a string that ends like a database is a key, or the name of a module such as `sessions.backends.db`.
+fn is_name(survey: &Survey<'_>, mention: &Match<'_>) -> bool {
+    let Some(name) = capture(pattern!(r#"^['"]([\w.]+)['"]"#), mention.group(0)) else { return false };
+    let before = mention.line().split(mention.group(0)).next().unwrap_or_default();
+
+    let is_subscript = pattern!(r"[\w)\]]\[ *$").is_match(before);
+    let is_key = pattern!(r#"^['"][\w.]+['"]:"#).is_match(mention.group(0));
+    if is_subscript || is_key {
+        return true;
+    }
+
+    let is_used_as_file = pattern!(r"(?i)connect|sqlite|database|name|path|file").is_match(before);
+    let module = name.replace('.', "/");
+    let is_own_module = survey.source.has(&format!("{module}.py")) || survey.source.has_below(&format!("{module}/"));
+    let is_module = is_own_module || name.matches('.').count() > 1;
+    mention.file.path.ends_with(".py") && is_module && !is_used_as_file
 }
 
 /// Gives a value to the variable from which a project takes its SQLite file, if it has none.
@@ -111,7 +128,7 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         .filter(|mention| {
             !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db").is_match(mention.line())
         })
-        .filter(|mention| !has_unknown_base(mention));
+        .filter(|mention| !has_unknown_base(mention) && !is_name(survey, mention));
 
     let mut paths: Vec<(String, String)> = Vec::new();
     for mention in in_code.take(DATABASES_MAX) {
@@ -127,14 +144,8 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
             continue;
         }
 
-        // The directory in `join(settings["library"], "books.db")` is only known at run time.
-        let text = mention.group(0).replace('"', "'").replace(".get(", "[");
-        let is_key = |name: &str| text.replace(')', "]").contains(&format!("['{name}']"));
         let path = survey.code.path(mention.file, mention.group(0));
-        let named = path
-            .into_iter()
-            .filter(|path| !path.split('/').any(is_key))
-            .flat_map(|path| candidates(survey, path, mention.group(0)));
+        let named = path.into_iter().flat_map(|path| candidates(survey, path, mention.group(0)));
 
         // A developer's own file shows where the code puts it.
         let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), mention.group(0));
@@ -145,7 +156,7 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let top = File::new("", "");
     for (name, variable) in variables {
         let value = draft.env.get(name).filter(|value| is_database(value));
-        let path = value.and_then(|value| survey.code.path(&top, &format!("'{value}'")));
+        let path = value.and_then(|value| survey.code.path(&top, &format!("'{value}'")).ok());
         let candidate_paths = path.map(|path| candidates(survey, path, value.map_or("", String::as_str)));
         paths.extend(candidate_paths.into_iter().flatten().map(|path| (path, variable.place.clone())));
     }

@@ -115,6 +115,11 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
 fn path_under(line: &str, base: &str) -> Option<String> {
     let (_, rest) = line.split_once(base)?;
     let expression = rest.split([')', '}', '#']).next()?;
+    // Between the strings, anything but an operator is a key, a call or a variable.
+    if expression.split(['"', '\'']).step_by(2).any(|code| code.contains(|sign| !" /,+".contains(sign))) {
+        return None;
+    }
+
     let names: Vec<&str> =
         expression.split(['"', '\'']).skip(1).step_by(2).map(|text| text.trim_matches('/')).collect();
     (!names.is_empty() && !rest.starts_with('.')).then(|| names.join("/"))

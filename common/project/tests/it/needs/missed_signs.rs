@@ -1,6 +1,6 @@
 //! A sign that the plan misses or does not understand never selects a harmful fallback.
 
-use super::{Files, check};
+use super::{Files, check, django};
 
 const UNCLEAR: &str = "their command is not clear";
 
@@ -53,5 +53,57 @@ fn schema_is_not_pushed_over_the_migrations_of_another_tool() {
         ];
 
         check(&files, &[UNCLEAR, "!push", "!db init", "!pg_tables"]);
+    }
+}
+
+#[track_caller]
+fn check_settings(settings: &str, expected: &[&str]) {
+    let database = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}";
+    let settings = format!("BASE_DIR = Path(__file__).resolve().parent.parent\n{database}\n{settings}\n");
+
+    check(&django("Django", &settings), expected);
+}
+
+#[test]
+fn keys_and_arguments_do_not_become_the_media_root() {
+    for value in [
+        "options.get('wrong', 'photos', fallback=BASE_DIR / 'media')",
+        "options.get('PATHS', 'wrong', fallback='media')",
+        "BASE_DIR / options['wrong'] / 'media'",
+        "locate('wrong')",
+        "'wrong' if DEBUG else 'media'",
+        "os.path.join(os.environ['STORE'], 'wrong')",
+        "f'{wrong}/media'",
+        "DATA_DIR / 'media'\nDATA_DIR = options.get('wrong', 'data')",
+    ] {
+        check_settings(
+            &format!("MEDIA_ROOT = {value}"),
+            &["!wrong", "only known at run time", "if \"\" and", "`db.sqlite3`"],
+        );
+    }
+}
+
+#[test]
+fn media_root_with_a_default_is_still_kept() {
+    for (value, directory) in [
+        ("os.getenv('MEDIA_DIR', os.path.join(BASE_DIR, 'var', 'photos'))", "`var/photos"),
+        ("os.environ.get('MEDIA_DIR') or BASE_DIR / 'photos'", "`photos"),
+        ("f'{BASE_DIR}/photos'", "`photos"),
+        ("os.getenv('MEDIA_ROOT')", "`media"),
+        ("'/var/www/photos'", "`media"),
+    ] {
+        check_settings(&format!("MEDIA_ROOT = {value}"), &[directory, "!only known at run time"]);
+    }
+}
+
+#[test]
+fn names_of_modules_and_keys_do_not_become_databases() {
+    for line in [
+        "SESSION_ENGINE = 'django.contrib.wrong.backends.db'",
+        "LEVELS = {'wrong.db': 'INFO'}",
+        "SIZE = options['wrong.db']",
+        "SIZE = options.get('wrong.db')",
+    ] {
+        check_settings(line, &["!wrong", "`db.sqlite3`"]);
     }
 }
