@@ -32,6 +32,7 @@ use crate::draft::{Draft, Process, Program, generate_secret};
 use crate::evidence::code::Code;
 use crate::evidence::dependencies::Dependencies;
 use crate::evidence::frameworks::{self, UsedFramework};
+use crate::languages::node::candidate;
 use crate::languages::python;
 use crate::source::Source;
 use crate::source::existing::ExistingApplication;
@@ -95,6 +96,21 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
         return BTreeSet::new();
     };
 
+    let has_node_process = draft.processes.iter().any(|process| candidate::is_node_process(source, process));
+    let mut read_names = add_from_language(source, language, packages, draft);
+    if has_node_process && language != runtime::NODE {
+        read_names.extend(add_from_language(source, runtime::NODE, Dependencies::node(source), draft));
+    }
+    read_names
+}
+
+/// Adds the needs that the code in one language shows. Returns the variables that this code reads.
+fn add_from_language(
+    source: &Source<'_>,
+    language: &'static str,
+    packages: Dependencies,
+    draft: &mut Draft,
+) -> BTreeSet<String> {
     let mut survey = Survey {
         source,
         existing: source.existing,
@@ -136,8 +152,8 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
         workers::add(&survey, work, draft);
     }
 
-    draft.needs.may_create_database = storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
-    draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
+    draft.needs.may_create_database |= storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
+    draft.needs.hides_its_files |= storage == Storage::Files && files::are_hidden(source, draft);
     read_names
 }
 

@@ -1,5 +1,7 @@
 //! Chooses the files that a project is built from: its compose file, its `Dockerfile`, or the files of its language.
 
+mod language;
+
 use common::application::image::Capability;
 
 use crate::built_image::{self, divio};
@@ -200,7 +202,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
         is_built
     };
 
-    let is_recognised = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
+    let is_recognised = is_complete || language::add(source, &mut draft);
     if !is_recognised && let Some((file, language)) = NEEDS_MANIFEST.iter().find(|(file, _)| source.has(file)) {
         return Err(DetectionError(format!(
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"

@@ -1,5 +1,6 @@
 //! Node.js: `package.json` determines what is installed, built and started.
 
+pub(crate) mod candidate;
 mod committed;
 mod packages;
 mod result;
@@ -350,6 +351,16 @@ pub(crate) fn add_imported_packages(source: &Source<'_>, draft: &mut Draft) {
     let package = read_package_json(source).and_then(Result::ok).unwrap_or_default();
     let is_locked = source.has("package-lock.json") || source.has("yarn.lock");
     if is_locked && script(&package, "build").is_none() && package.get("dependencies").is_some() {
+        add_packages(source, draft);
+    }
+}
+
+/// Installs the packages for a Node.js process in another language's project, unless its assets have needed them.
+pub(crate) fn add_packages_unless_built(source: &Source<'_>, draft: &mut Draft) {
+    let package = read_package_json(source).and_then(Result::ok).unwrap_or_default();
+    let is_installed =
+        script(&package, "build").is_some() || draft.prepare.iter().any(|command| command.reason == FILE);
+    if !is_installed {
         add_packages(source, draft);
     }
 }

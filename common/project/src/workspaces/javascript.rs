@@ -11,6 +11,7 @@ use crate::draft::{Draft, Process, Program, label};
 use crate::evidence::dockerfile;
 use crate::evidence::frameworks::is_for_development;
 use crate::languages::members::{self, Patterns, within};
+use crate::languages::node::candidate;
 use crate::languages::node::{
     FILE, PackageManager, add_manager, add_own_build, add_runtime, add_start, frameworks_of, script,
 };
@@ -46,6 +47,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(workspace) = Workspace::find(source) else {
         return false;
     };
+    if source.member.is_none() && prefers_top(source, &package, &workspace, draft) {
+        return false;
+    }
 
     let manager = add_runtime(source, draft, &package);
     workspace.add(source, &package, &manager, draft);
@@ -76,6 +80,36 @@ fn is_application_itself(source: &Source<'_>, package: &Value) -> bool {
         script(package, "start").is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"));
     let is_built_at_top = has_output && !source.has_below("apps/");
     has_own_start || is_built_at_top
+}
+
+/// True if the top has more evidence of a server than the members. The plan names the candidate that does not run.
+fn prefers_top(source: &Source<'_>, package: &Value, workspace: &Workspace, draft: &mut Draft) -> bool {
+    let Some(server) = candidate::find(source) else { return false };
+    let own_script =
+        server.command.strip_prefix("npm ").and_then(|rest| script(package, rest.trim_start_matches("run ")));
+    // The top may only list a framework for its members.
+    let is_own_program = own_script.map_or(server.command.starts_with("node "), |command| !runs_members(command));
+    if !is_own_program {
+        return false;
+    }
+
+    let mut applications = workspace.members.iter().filter(|member| workspace.applications.contains(&member.directory));
+    if server.has_server_package && applications.all(|member| member.is_site(source)) {
+        for directory in &workspace.applications {
+            draft.notice(format!(
+                "{directory} is not served on its own, because the top of the workspace has a server: \
+                 `pm deploy {directory}` deploys it separately"
+            ));
+        }
+        return true;
+    }
+
+    draft.warn(format!(
+        "{FILE} may have a server too, but only the members of the workspace run: to run it instead, write a Procfile \
+         with `web: {}`",
+        server.command
+    ));
+    false
 }
 
 /// True for a script that runs the scripts of members.
@@ -162,6 +196,15 @@ impl Member {
 
         let starts_application = has_start && (is_among_applications || !is_library);
         !members::is_aside(&self.directory) && !is_for_devices && (starts_application || has_output())
+    }
+
+    /// True for a manual, and for an application that only consists of files.
+    fn is_site(&self, source: &Source<'_>) -> bool {
+        let mut draft = Draft::new("");
+        within(source, &self.directory, |source| add_start(source, &mut draft, &self.package, &frameworks_of(source)));
+
+        let is_manual = ["doc", "docs", "documentation", "manual"].contains(&self.name());
+        is_manual || draft.processes.iter().all(|process| matches!(process.program, Program::Files(_)))
     }
 
     /// Fills the member's draft. `name` is the name of an application's type; a library has none.

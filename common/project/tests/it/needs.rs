@@ -18,6 +18,7 @@ mod production;
 mod results;
 mod reuse;
 mod slow_visitors;
+mod two_servers;
 mod uploads;
 mod workers;
 mod workspaces;
