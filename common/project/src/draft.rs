@@ -68,6 +68,8 @@ pub(crate) struct Draft {
     pub(crate) has_members: bool,
     /// True for the draft of one member of a workspace, which has only one process.
     pub(crate) is_member: bool,
+    /// The queues and schedulers of members, until all members are known.
+    pub(crate) member_queues: Vec<member::MemberQueue>,
     /// True for a member without its own example of variables. It sees that of its workspace.
     pub(crate) inherits_example: bool,
     /// True if a file has declared only workers, although the project has a web server.
@@ -257,6 +259,14 @@ impl Process {
     /// Adds a command that runs before each start.
     pub(crate) fn startup(&mut self, text: impl Into<String>, reason: &str) {
         self.startup.push(Command::new(text, reason));
+    }
+
+    /// Records that it probably runs the tasks of a library.
+    pub(crate) fn add_background_work(&mut self, library: &str, reason: &str) {
+        match &mut self.background_work {
+            Some(work) => work.library = format!("{}, {library}", work.library),
+            None => self.background_work = Some(BackgroundWork::new(library, reason)),
+        }
     }
 
     /// Keeps previews from running its crons and, for a worker, its instances.

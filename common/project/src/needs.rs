@@ -73,7 +73,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
 
     let mut read_names = BTreeSet::new();
-    if !draft.has_members {
+    if draft.has_members {
+        workers::unplanned::report_workspace(source, draft);
+    } else {
         read_names = add_from_code(source, draft);
         background::find(source, draft);
     }
@@ -111,8 +113,8 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
     let read_names: BTreeSet<String> = read_variables.map(|(name, _)| name.clone()).collect();
     add_frameworks(&survey, draft);
 
-    let work = workers::find(&survey, &variables, draft);
-    survey.redis_queue = work.as_ref().and_then(|work| workers::broker::request_redis(work, &mut variables));
+    let queues = workers::find(&survey, &variables, draft);
+    survey.redis_queue = workers::broker::request_redis(&queues, &mut variables);
     let storage = databases::add(&survey, &mut variables, settings.as_ref(), draft);
     if storage == Storage::Files {
         files::name_sqlite(&survey, &variables, draft);
@@ -132,9 +134,7 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
         environments::adapt(file, storage, draft);
     }
     migrations::add(&survey, storage, draft);
-    if let Some(work) = work {
-        workers::add(&survey, work, draft);
-    }
+    workers::add(&survey, queues, draft);
 
     draft.needs.may_create_database = storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
     draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
@@ -168,6 +168,7 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
 /// Adds what the entries of the project's frameworks list.
 fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
     let mut names = Vec::from_iter(survey.frameworks.iter().map(|used| used.framework.name));
+    names.extend(workers::names(survey));
     // Most frameworks have Vite among their packages.
     if names.len() > 1 {
         names.retain(|name| *name != "Vite");

@@ -9,6 +9,23 @@ use crate::draft::programs::with_exec;
 /// Makes the programs of a member's own packages available in its directory.
 pub(crate) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
 
+/// A queue or a scheduler that a member depends on.
+#[derive(Debug)]
+pub(crate) struct MemberQueue {
+    pub(crate) name: &'static str,
+    pub(crate) place: String,
+    /// The warning in case no other member runs its tasks; none if this member runs them.
+    pub(crate) warning: Option<String>,
+    /// The member's type; none for a library.
+    pub(crate) process: Option<String>,
+}
+
+impl MemberQueue {
+    pub(crate) fn new(name: &'static str, place: &str, warning: Option<String>) -> Self {
+        Self { name, place: place.to_owned(), warning, process: None }
+    }
+}
+
 impl Draft {
     /// Adds the tools and the build of a directory. Only a committed result can replace a build that fails.
     pub(crate) fn add_nested_build(&mut self, directory: &str, nested_draft: Self, committed_result: Option<&str>) {
@@ -56,6 +73,14 @@ impl Draft {
         differing_env.retain(|name, value| self.env.get(name).is_some_and(|other| other != value));
         shared_env.append(&mut self.env);
         self.env = shared_env;
+
+        let own_process = member.processes.first();
+        self.member_queues.extend(member.member_queues.into_iter().map(|queue| MemberQueue {
+            place: below(&queue.place),
+            warning: queue.warning.filter(|_| own_process.is_none_or(|process| !process.is_worker)),
+            process: own_process.map(|process| process.name.clone()),
+            ..queue
+        }));
 
         for mut process in member.processes {
             process.reason = below(&process.reason);

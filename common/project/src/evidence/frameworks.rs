@@ -40,22 +40,6 @@ pub(crate) struct Framework {
     /// The directories in which it stores files.
     pub(crate) keep: &'static [&'static str],
     pub(crate) migration: Option<Migration>,
-    /// Its background work, which `needs::workers` adds.
-    pub(crate) queue: Option<TaskQueue>,
-}
-
-/// A library with workers or a scheduler, whose commands depend on the project's code.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum TaskQueue {
-    Celery,
-    Rq,
-    Sidekiq,
-    SolidQueue,
-    GoodJob,
-    Laravel,
-    /// A queue whose settings are not read. This is the command of its worker, in which `{file}` is the file that
-    /// identified it.
-    Unchecked(&'static str),
 }
 
 /// Something that identifies a framework.

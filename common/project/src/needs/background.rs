@@ -1,33 +1,13 @@
 //! Finds a scheduler or a queue inside a process that gets requests.
 //!
 //! The previous release of such a process normally stays warm, where it would keep running tasks with its old code and
-//! settings. A wrong guess only makes a rollback slower, so a library in the list of packages is evidence enough.
+//! settings. `workers` finds the libraries in its table. This module finds the queues of Rails and Go's schedulers.
 
 use common::pattern::{capture, pattern};
 
-use super::language;
 use crate::draft::{BackgroundWork, Draft, Process, Program};
 use crate::evidence::code::File;
 use crate::source::Source;
-
-/// Packages that run their tasks inside the web server.
-const EMBEDDED: [&str; 3] = ["@nestjs/schedule", "flask-apscheduler", "sucker-punch"];
-/// Schedulers, which some projects run in a process of their own.
-const SCHEDULERS: [&str; 11] = [
-    "agenda",
-    "apscheduler",
-    "bree",
-    "cron",
-    "croner",
-    "django-apscheduler",
-    "node-cron",
-    "node-schedule",
-    "rufus-scheduler",
-    "schedule",
-    "toad-scheduler",
-];
-/// Queues whose tasks run inside the web server if the project has no worker.
-const QUEUES: [&str; 5] = ["bee-queue", "bull", "bullmq", "graphile-worker", "pg-boss"];
 
 const PUMA_FILE: &str = "config/puma.rb";
 /// The files that can set the mode of `GoodJob` in production.
@@ -37,12 +17,10 @@ const GOOD_JOB_VARIABLE: &str = "GOOD_JOB_EXECUTION_MODE";
 
 /// Records in each process what it probably runs in the background.
 pub(super) fn find(source: &Source<'_>, draft: &mut Draft) {
-    let work = rails_queue_in_server(source, draft)
-        .or_else(|| in_packages(source, draft))
-        .or_else(|| in_go_modules(source, draft));
+    let Some(found) = rails_queue_in_server(source, draft).or_else(|| in_go_modules(source, draft)) else { return };
 
     for process in &mut draft.processes {
-        process.background_work.clone_from(&work);
+        process.add_background_work(&found.library, &found.reason);
     }
 }
 
@@ -76,29 +54,16 @@ fn is_server(process: &Process) -> bool {
     !process.is_worker && matches!(process.program, Program::Shell(_) | Program::Image(_))
 }
 
-/// True if the project has a worker that is named like a scheduler, such as Heroku's usual `clock`.
-fn has_scheduler_process(draft: &Draft) -> bool {
+/// The worker that is named like a scheduler, such as Heroku's usual `clock`.
+pub(super) fn scheduler_process(draft: &Draft) -> Option<&Process> {
     let scheduler = pattern!(r"(?i)agenda|clock|cron|schedul");
-    draft.processes.iter().filter(|process| process.is_worker).any(|worker| {
+    draft.processes.iter().filter(|process| process.is_worker).find(|worker| {
         scheduler.is_match(&worker.name) || matches!(&worker.program, Program::Shell(text) if scheduler.is_match(text))
     })
 }
 
-fn in_packages(source: &Source<'_>, draft: &Draft) -> Option<BackgroundWork> {
-    let mut libraries = EMBEDDED.to_vec();
-    if !has_scheduler_process(draft) {
-        libraries.extend(SCHEDULERS);
-    }
-    if draft.processes.iter().all(|process| !process.is_worker) {
-        libraries.extend(QUEUES);
-    }
-
-    let (_, packages) = language(source, draft)?;
-    libraries.into_iter().find_map(|library| Some(BackgroundWork::new(library, &packages.get(library)?.file)))
-}
-
 fn in_go_modules(source: &Source<'_>, draft: &Draft) -> Option<BackgroundWork> {
-    if has_scheduler_process(draft) {
+    if scheduler_process(draft).is_some() {
         return None;
     }
 

@@ -1,26 +1,31 @@
 //! Adds the workers and the schedulers that a project's frameworks need, but that none of its files declares.
 //!
-//! `find` asks the file of the project's language for its work. `broker` then gets that work a Redis, and `add` runs
-//! each program, or says why it does not. A worker that crashes fails the deployment, so any doubt leaves the worker at
-//! zero instances.
+//! `table` lists the libraries. `find` asks the planner of each library that the project uses for its work. `broker`
+//! then gets that work a Redis, and `add` runs each program, unless `declared` finds it among the project's processes.
+//! `unplanned` accounts for the libraries whose command is not known, so the plan names every library. A worker that
+//! crashes fails the deployment, so any doubt leaves the worker at zero instances, with a warning.
 
 pub(super) mod broker;
+mod declared;
 mod laravel;
 mod node;
 mod python;
+mod python_queues;
 mod ruby;
+mod symfony;
+mod table;
+pub(super) mod unplanned;
 
-use common::manifest::runtime;
-use common::pattern::{compile, pattern};
+use common::pattern::pattern;
 
 use self::broker::{Broker, BrokerState};
+use self::table::{Placement, QueuePackage};
+use super::Survey;
 use super::variables::Variables;
-use super::{Survey, slow_visitors};
 use crate::draft::cron::{Cron, CronAction};
 use crate::draft::programs::{image_of, program};
-use crate::draft::{Draft, Keys, Process, Program, StopSettings};
+use crate::draft::{Command, Draft, Keys, Process, StopSettings, label};
 use crate::evidence::dockerfile;
-use crate::evidence::frameworks::{TaskQueue, UsedFramework};
 
 /// The most queues that a command names. Large applications have about a dozen.
 const QUEUES_MAX: usize = 30;
@@ -30,8 +35,17 @@ const IMAGE_GRACE_SECONDS: u32 = 30;
 /// each minute. With this limit, they stay below the 32 commands that a node runs for all applications together.
 const SCHEDULER_TIMEOUT: &str = "30m";
 
-/// The background work of a project.
-pub(super) struct Work {
+/// A library of the table that a project depends on.
+pub(super) struct UsedQueue {
+    queue: &'static QueuePackage,
+    /// The file that lists its package.
+    file: String,
+    /// None if its programs are not known.
+    work: Option<Work>,
+}
+
+/// The programs of one library.
+struct Work {
     /// The file that shows the work.
     place: String,
     broker: Broker,
@@ -42,12 +56,16 @@ pub(super) struct Work {
 struct BackgroundProgram {
     role: BackgroundRole,
     command: String,
-    /// A pattern for the project's own commands that do the same.
-    equivalent_pattern: String,
+    /// A pattern for the project's own commands that do the same; none if it is the library's pattern.
+    equivalent_pattern: Option<String>,
+    /// A release command that it needs.
+    setup: Option<String>,
     /// The file that it comes from.
     place: String,
     /// The reason not to start it. It completes "because …".
     doubt: Option<&'static str>,
+    /// The reason why it has no broker, and the remedy.
+    missing_broker: Option<String>,
 }
 
 /// The way in which a program runs.
@@ -61,15 +79,32 @@ enum BackgroundRole {
     MinutelyCron,
 }
 
+impl Work {
+    fn of(worker: BackgroundProgram, broker: Broker) -> Self {
+        Self { place: worker.place.clone(), broker, programs: vec![worker] }
+    }
+
+    /// The work of a library that needs no process. The plan has another line that says why.
+    const fn without_programs() -> Self {
+        Self { place: String::new(), broker: Broker::Unchecked, programs: Vec::new() }
+    }
+}
+
 impl BackgroundProgram {
-    fn new(role: BackgroundRole, command: impl Into<String>, equivalent_pattern: &str, place: &str) -> Self {
+    fn worker(command: impl Into<String>, place: &str) -> Self {
         Self {
-            role,
+            role: BackgroundRole::Worker,
             command: command.into(),
-            equivalent_pattern: equivalent_pattern.to_owned(),
+            equivalent_pattern: None,
+            setup: None,
             place: place.to_owned(),
             doubt: None,
+            missing_broker: None,
         }
+    }
+
+    fn new(role: BackgroundRole, command: impl Into<String>, equivalent_pattern: &str, place: &str) -> Self {
+        Self { role, equivalent_pattern: Some(equivalent_pattern.to_owned()), ..Self::worker(command, place) }
     }
 
     /// Records a reason not to start the program if the condition holds. The first reason counts.
@@ -98,70 +133,113 @@ impl BackgroundRole {
     }
 }
 
-/// The work of the first task queue that the project uses.
-pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
-    if survey.language == runtime::NODE {
-        return node::find(survey, draft);
-    }
-
-    survey.frameworks.iter().find_map(|used| match used.framework.queue? {
-        TaskQueue::Celery => python::celery(survey, variables, draft),
-        TaskQueue::Rq => python::rq(survey),
-        TaskQueue::Sidekiq => ruby::sidekiq(survey),
-        TaskQueue::SolidQueue => ruby::solid_queue(survey, draft),
-        TaskQueue::GoodJob => ruby::good_job(survey, draft),
-        TaskQueue::Laravel => laravel::find(survey, variables, draft),
-        TaskQueue::Unchecked(template) => Some(unchecked_work(used, template)),
-    })
+/// The names of the project's libraries that have their own worker, for the plan's list of frameworks.
+pub(super) fn names<'a>(survey: &'a Survey<'_>) -> impl Iterator<Item = &'static str> + use<'a> {
+    let queues = table::used(survey.language, &survey.packages).map(|(queue, _)| queue);
+    queues.filter(|queue| queue.placement == Placement::Worker).map(|queue| queue.name)
 }
 
-/// A worker that is only named. The last word of its command identifies it among the project's own commands.
-fn unchecked_work(used: &UsedFramework, template: &str) -> Work {
-    let subcommand = template.rsplit(' ').next().unwrap_or_default();
-    let worker = BackgroundProgram {
-        doubt: Some("the settings of its queue are not checked"),
-        ..BackgroundProgram::new(BackgroundRole::Worker, used.command(template), subcommand, &used.file)
-    };
-    Work { place: used.file.clone(), broker: Broker::Unchecked, programs: vec![worker] }
+/// The libraries that the project uses, with their work.
+pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Vec<UsedQueue> {
+    table::used(survey.language, &survey.packages)
+        .map(|(queue, file)| {
+            let work = queue.planner.and_then(|planner| planner(survey, variables, draft));
+            UsedQueue { queue, file: file.to_owned(), work }
+        })
+        .collect()
 }
 
 /// Adds the programs, once the databases are known.
-pub(super) fn add(survey: &Survey<'_>, work: Work, draft: &mut Draft) {
-    let state = broker::conclude(survey, &work, draft);
+pub(super) fn add(survey: &Survey<'_>, queues: Vec<UsedQueue>, draft: &mut Draft) {
     let declares_workers = draft.processes.iter().any(|process| process.is_worker);
-    let is_image_unsuitable = draft.is_image() && !runs_any_command(survey, draft);
+    let mut has_queue = false;
 
-    for mut background in work.programs {
-        let name = background.role.name();
-        let uses_broker = background.role != BackgroundRole::MinutelyCron;
-        let is_worker = background.role == BackgroundRole::Worker;
-        background.doubt_if(uses_broker && state != BrokerState::Ready, "no broker is known to be connected");
-        background.doubt_if(is_image_unsuitable, "the image may need another command for it");
-
-        if adopt_declared(survey, &background, draft) || is_declared_otherwise(survey, &background, draft) {
-            if let BrokerState::Missing(remedy) = &state {
-                draft.warn(format!("{}: the project's worker cannot take tasks, because {remedy}", work.place));
-            }
+    for mut used in queues {
+        let Some(work) = used.work.take() else {
+            unplanned::report(survey, &used, draft);
             continue;
-        }
-        background.doubt_if(is_worker && declares_workers, "the project declares other workers");
+        };
 
-        // Without a type, the deployment after the remedy starts the program. A type at zero would stay there.
-        if let BrokerState::Missing(remedy) = &state
-            && uses_broker
-            && !survey.existing.types.contains_key(name)
+        let is_consumer = matches!(used.queue.placement, Placement::Consumer(_));
+        let lacks_worker = work.programs.iter().all(|background| background.role != BackgroundRole::Worker);
+        has_queue |= is_consumer;
+        if is_consumer && lacks_worker {
+            unplanned::report(survey, &used, draft);
+        }
+
+        let state = broker::conclude(survey, &work, draft);
+        for mut background in work.programs {
+            let uses_broker = background.role != BackgroundRole::MinutelyCron;
+            let is_image_unsuitable = draft.is_image() && !runs_any_command(survey, draft);
+            background.doubt_if(uses_broker && state != BrokerState::Ready, "no broker is known to be connected");
+            background.doubt_if(is_image_unsuitable, "the image may need another command for it");
+
+            if !leave_to_declared(survey, &used, &background, draft) {
+                let is_worker = background.role == BackgroundRole::Worker;
+                background.doubt_if(is_worker && declares_workers, "the project declares other workers");
+                if let BrokerState::Missing(remedy) = &state
+                    && uses_broker
+                {
+                    background.missing_broker = Some(remedy.clone());
+                }
+                add_program(survey, used.queue, &background, draft);
+            } else if let BrokerState::Missing(remedy) = &state {
+                let library = used.queue.name;
+                draft.warn(format!("{}: the worker of {library} cannot take tasks, because {remedy}", work.place));
+            }
+        }
+    }
+
+    if !has_queue {
+        node::add_scripts_without_queue(survey, draft);
+    }
+    unplanned::warn_about_crontabs(survey, draft);
+}
+
+/// Reports the declared process that runs the program. Returns false if there is none.
+fn leave_to_declared(survey: &Survey<'_>, used: &UsedQueue, background: &BackgroundProgram, draft: &mut Draft) -> bool {
+    let command_pattern = background.equivalent_pattern.as_deref().unwrap_or(used.queue.command_pattern);
+    let runner = declared::adopt(survey, background, command_pattern, draft)
+        .or_else(|| declared::find(survey, background.role, command_pattern, draft));
+    let Some(runner) = runner else { return false };
+
+    if background.role == BackgroundRole::Worker {
+        declared::report(survey, used, &runner, draft);
+    }
+    true
+}
+
+/// Adds a program that the project does not declare, or warns that it does not run.
+fn add_program(survey: &Survey<'_>, queue: &QueuePackage, background: &BackgroundProgram, draft: &mut Draft) {
+    let BackgroundProgram { command, place, .. } = background;
+    let library = queue.name;
+    let role = background.role.name();
+    let is_taken = draft.processes.iter().any(|process| process.name == role);
+    let name = if is_taken { label(&format!("{library}-{role}")) } else { role.to_owned() };
+
+    // Without a type, the deployment after the remedy starts the program. A type at zero would stay there.
+    if let Some(remedy) = &background.missing_broker
+        && !survey.existing.types.contains_key(&name)
+    {
+        draft.warn(format!("{place}: no {role} runs for {library} (`{command}`), because {remedy}"));
+    } else if draft.is_member && background.role == BackgroundRole::Worker {
+        unplanned::warn(queue, place, command, draft);
+    } else if draft.is_member {
+        draft.warn(format!(
+            "{place}: `{command}` does not run, because a member has only one process: add it to the manifest that \
+             `pm init` writes"
+        ));
+    } else if background.role == BackgroundRole::MinutelyCron {
+        add_cron(background, draft);
+    } else {
+        add_process(background, &name, draft);
+        if let Some(doubt) = background.doubt
+            && !declared::is_scaled(survey, &name)
         {
-            draft.warn(format!("{}: `{}` does not run, because {remedy}", background.place, background.command));
-        } else if draft.is_member {
-            draft.notice(format!(
-                "{}: `{}` does not run, because a member has only one process: add it to the manifest that `pm init` \
-                 writes",
-                background.place, background.command
+            draft.warn(format!(
+                "{place}: no {role} runs for {library}, because {doubt}: if its command is right, run \
+                 `pm scale APP {name}=1`"
             ));
-        } else if background.role == BackgroundRole::MinutelyCron {
-            add_cron(&background, draft);
-        } else {
-            add_process(&background, draft);
         }
     }
 }
@@ -177,53 +255,7 @@ fn runs_any_command(survey: &Survey<'_>, draft: &Draft) -> bool {
         && entry_point.is_none_or(|entry_point| entry_point.contains("docker-entrypoint"))
 }
 
-/// Lets a declared worker with the same command take the program's place. Returns false if there is none.
-fn adopt_declared(survey: &Survey<'_>, background: &BackgroundProgram, draft: &mut Draft) -> bool {
-    let equivalent = compile(&background.equivalent_pattern);
-    let is_equivalent = |process: &Process| {
-        process.is_worker && equivalent.is_match(&slow_visitors::start_text(survey.source, &process.program))
-    };
-    let Some(process) = draft.processes.iter_mut().find(|process| is_equivalent(process)) else {
-        return false;
-    };
-
-    if background.role != BackgroundRole::Worker {
-        process.keys.insert("exclusive", true.into());
-    }
-
-    let declares_numbers = survey.source.text("app.json").is_some_and(|text| text.contains("\"formation\""));
-    let waits_for_scaling = process.quantity == Some(0) && process.reason.starts_with("Procfile") && !declares_numbers;
-    // This command exits after one run, which would count as a crash.
-    let exits = matches!(&process.program, Program::Shell(command) if command.contains("schedule:run"));
-    if waits_for_scaling && background.doubt.is_none() && !exits {
-        process.quantity = None;
-        process.skip_in_previews();
-    }
-    true
-}
-
-/// True if the project probably runs the program under its own name, in a cron, or next to its server.
-fn is_declared_otherwise(survey: &Survey<'_>, background: &BackgroundProgram, draft: &Draft) -> bool {
-    let source = survey.source;
-    let equivalent = compile(&background.equivalent_pattern);
-
-    let is_in_process = |process: &Process| {
-        background.role.is_suggested_by(&process.name)
-            || equivalent.is_match(&slow_visitors::start_text(source, &process.program))
-            || process.crons.iter().any(|cron| equivalent.is_match(cron.action.text()))
-    };
-    let is_supervised = || {
-        source
-            .find(|path| path.contains("supervisor") || path.contains("crontab"))
-            .filter_map(|path| source.text(path))
-            .any(|text| equivalent.is_match(&text))
-    };
-
-    draft.processes.iter().any(is_in_process) || (draft.is_image() && is_supervised())
-}
-
-fn add_process(background: &BackgroundProgram, draft: &mut Draft) {
-    let name = background.role.name();
+fn add_process(background: &BackgroundProgram, name: &str, draft: &mut Draft) {
     let image = image_of(draft);
     let mut process = Process::new(name, program(image.as_ref(), &background.command), &background.place);
     process.is_worker = true;
@@ -245,9 +277,14 @@ fn add_process(background: &BackgroundProgram, draft: &mut Draft) {
     if image.is_some() {
         draft.explain(&background.place, format!("the command of `{name}` is `{}`", background.command));
     }
-    if let Some(doubt) = background.doubt {
+    if background.doubt.is_some() {
         process.quantity = Some(0);
-        draft.explain(&background.place, format!("`{name}` runs only if you scale it, because {doubt}"));
+    } else if let Some(setup) = &background.setup {
+        draft.release_commands.push(Command::script(
+            setup.clone(),
+            &background.place,
+            "the queue's tables are created if they are missing",
+        ));
     }
     draft.add_process(process);
 }
@@ -256,7 +293,7 @@ fn add_cron(background: &BackgroundProgram, draft: &mut Draft) {
     let BackgroundProgram { command, place, .. } = background;
     let name = background.role.name();
     if let Some(doubt) = background.doubt {
-        return draft.notice(format!(
+        return draft.warn(format!(
             "{place}: the scheduled tasks do not run, because {doubt}: \
              `pm cron add APP {name} '* * * * *' --command '{command}'` runs them"
         ));

@@ -13,6 +13,7 @@ mod node;
 mod own_setup;
 mod platforms;
 mod production;
+mod queues;
 mod results;
 mod reuse;
 mod slow_visitors;

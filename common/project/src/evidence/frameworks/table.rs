@@ -2,7 +2,7 @@
 
 use super::Output::{Pages, Server, SinglePage};
 use super::Sign::{NoPath, NoText, Package, Path, Text};
-use super::{Framework, Migration, SECRET_LENGTH, Sign, TaskQueue, URL};
+use super::{Framework, Migration, SECRET_LENGTH, Sign, URL};
 
 /// The server of FastAPI. `{app}` is the application, which `python::server` finds.
 pub(crate) const ASGI: &str = "uvicorn {app} --host 0.0.0.0 --port $PORT";
@@ -62,7 +62,6 @@ const DEFAULT: Framework = Framework {
     secrets: &[],
     keep: &[],
     migration: None,
-    queue: None,
 };
 
 const fn migration(command: &'static str, equivalent_pattern: &'static str) -> Option<Migration> {
@@ -120,17 +119,6 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration(NAMED_FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
     Framework { name: "Flask-SQLAlchemy", signs: &[Package("flask-sqlalchemy"), SQLALCHEMY_CALL],
         migration: migration(FLASK_TABLES, CREATES_TABLES), ..DEFAULT },
-
-    Framework { name: "Celery", signs: &[Package("celery")],
-        queue: Some(TaskQueue::Celery), ..DEFAULT },
-    Framework { name: "RQ", signs: &[Package("django-rq|rq")],
-        queue: Some(TaskQueue::Rq), ..DEFAULT },
-    Framework { name: "Django Q", signs: &[Package("django-q2|django-q"), Path(MANAGE)],
-        queue: Some(TaskQueue::Unchecked("python {file} qcluster")), ..DEFAULT },
-    Framework { name: "Huey", signs: &[Package("huey"), Path(MANAGE)],
-        queue: Some(TaskQueue::Unchecked("python {file} run_huey")), ..DEFAULT },
-    Framework { name: "Dramatiq", signs: &[Package("django-dramatiq"), Path(MANAGE)],
-        queue: Some(TaskQueue::Unchecked("python {file} rundramatiq")), ..DEFAULT },
 ];
 
 #[rustfmt::skip]
@@ -316,15 +304,6 @@ pub(super) const RUBY: &[Framework] = &[
         keep: &["storage"], ..DEFAULT },
     Framework { name: "Rack", signs: &[Path(r"^config\.ru$")],
         output: Some(Server("rackup --host 0.0.0.0 --port $PORT")), ..DEFAULT },
-
-    Framework { name: "Sidekiq", signs: &[Package("sidekiq")],
-        queue: Some(TaskQueue::Sidekiq), ..DEFAULT },
-    Framework { name: "Solid Queue", signs: &[Package("solid-queue")],
-        queue: Some(TaskQueue::SolidQueue), ..DEFAULT },
-    Framework { name: "GoodJob", signs: &[Package("good-job")],
-        queue: Some(TaskQueue::GoodJob), ..DEFAULT },
-    Framework { name: "Delayed Job", signs: &[Package("delayed-job-active-record")],
-        queue: Some(TaskQueue::Unchecked("bundle exec rake jobs:work")), ..DEFAULT },
 ];
 
 #[rustfmt::skip]
@@ -334,6 +313,6 @@ pub(super) const PHP: &[Framework] = &[
         setup: Some("mkdir -p storage/app/public storage/framework/{cache,sessions,views} bootstrap/cache && { [ -e \
              public/storage ] || ln -sf ../storage/app/public public/storage; }"),
         variables: &[("APP_ENV", "production"), ("APP_DEBUG", "false"), ("APP_URL", URL), ("LOG_CHANNEL", "stderr")],
-        secrets: &[("APP_KEY", 32)], keep: &["storage/app"], queue: Some(TaskQueue::Laravel),
+        secrets: &[("APP_KEY", 32)], keep: &["storage/app"],
         migration: migration("php artisan migrate --force", r"artisan migrate"), ..DEFAULT },
 ];

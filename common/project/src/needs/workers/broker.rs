@@ -1,11 +1,11 @@
 //! The server in which a project's tasks wait: asks for a Redis, and checks that the workers will have their broker.
 
-use common::manifest::service::{self, REDIS};
+use common::manifest::service::{self, POSTGRES, REDIS};
 use common::pattern::pattern;
 use common::suggestions::QUEUE_SERVICE;
 use regex::Regex;
 
-use super::Work;
+use super::{UsedQueue, Work};
 use crate::draft::Draft;
 use crate::needs::Survey;
 use crate::needs::variables::{Variable, Variables};
@@ -17,6 +17,8 @@ const PLACEHOLDER_URL: &str = "redis://localhost:6379";
 pub(super) enum Broker {
     /// The application's database, or a place that the plan does not know.
     Unchecked,
+    /// The application's database, which must be a PostgreSQL.
+    Postgres,
     /// A Redis. The library reads its URL from these variables, although the project may not name them.
     Redis(Vec<&'static str>),
     /// A server that the plan cannot add. The text is the reason and the remedy, and completes "because …".
@@ -35,7 +37,13 @@ pub(super) enum BrokerState {
 
 /// Adds the variables by which the work finds its Redis, so that the search for databases provides it. Returns the
 /// place that shows the need for a Redis.
-pub(in crate::needs) fn request_redis(work: &Work, variables: &mut Variables) -> Option<String> {
+pub(in crate::needs) fn request_redis(queues: &[UsedQueue], variables: &mut Variables) -> Option<String> {
+    let works = queues.iter().filter_map(|used| used.work.as_ref());
+    let places = Vec::from_iter(works.filter_map(|work| request_for_work(work, variables)));
+    places.into_iter().next()
+}
+
+fn request_for_work(work: &Work, variables: &mut Variables) -> Option<String> {
     let Broker::Redis(names) = &work.broker else {
         return None;
     };
@@ -66,11 +74,20 @@ pub(super) fn conclude(survey: &Survey<'_>, work: &Work, draft: &mut Draft) -> B
 
     match &work.broker {
         Broker::Unchecked => BrokerState::Ready,
+        Broker::Postgres if has_postgres(survey, draft) => BrokerState::Ready,
+        Broker::Postgres => BrokerState::Unconnected,
         Broker::Unavailable(_) | Broker::Redis(_) if has_own_broker => BrokerState::Ready,
         Broker::Unavailable(remedy) => BrokerState::Missing((*remedy).to_owned()),
         Broker::Redis(_) if has_setting(pattern!(r"REDIS\w*_(URL|HOST)$")) => BrokerState::Ready,
         Broker::Redis(_) => conclude_redis(survey, &work.place, draft),
     }
+}
+
+fn has_postgres(survey: &Survey<'_>, draft: &Draft) -> bool {
+    survey.existing.services.contains_key(POSTGRES)
+        || survey.existing.variables.values().any(|value| value.starts_with("postgres"))
+        || survey.existing.variables.contains_key("DATABASE_URL")
+        || draft.databases.iter().any(|database| database.plugin == POSTGRES && database.is_used)
 }
 
 fn conclude_redis(survey: &Survey<'_>, place: &str, draft: &mut Draft) -> BrokerState {

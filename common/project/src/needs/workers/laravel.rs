@@ -34,7 +34,7 @@ pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft
         programs.push(scheduler(survey, &task.place()));
     }
 
-    let place = programs.first()?.place.clone();
+    let place = programs.first().map(|first| first.place.clone()).unwrap_or_default();
     Some(Work { place, broker, programs })
 }
 
@@ -90,8 +90,7 @@ fn worker(survey: &Survey<'_>, connection: &str, place: &str) -> BackgroundProgr
         "php artisan queue:work".to_owned()
     };
 
-    let equivalent_pattern = r"queue:(work|listen)|artisan\W+horizon";
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, command, equivalent_pattern, place);
+    let mut worker = BackgroundProgram::worker(command, place);
     worker.doubt_if(!PROVIDED_CONNECTIONS.contains(&connection), "its connection is neither `database` nor `redis`");
     worker
 }

@@ -1,22 +1,57 @@
 //! The scripts of `package.json` that run a worker or a scheduler.
 
+use common::manifest::runtime;
 use serde_json::Value;
 
 use super::broker::Broker;
-use super::{BackgroundProgram, BackgroundRole, Work};
+use super::{BackgroundProgram, BackgroundRole, Work, add_process, declared};
 use crate::draft::Draft;
 use crate::languages::node::{FILE, SCHEDULER_SCRIPTS, WORKER_SCRIPTS, background_script, script, script_words};
 use crate::needs::Survey;
+use crate::needs::variables::Variables;
 
 /// The queues that store their tasks in a Redis.
-const REDIS_QUEUES: &str = "bullmq|bull|bee-queue";
-/// The queues that store their tasks in the application's database.
-const DATABASE_QUEUES: &str = "pg-boss|graphile-worker|agenda";
+const REDIS_QUEUES: &str = "bullmq|bull|bee-queue|@nestjs/bullmq|@nestjs/bull|kue|node-resque";
+/// The queues whose broker is a Redis or the application's database.
+const CHECKED_QUEUES: &str =
+    "bullmq|bull|bee-queue|@nestjs/bullmq|@nestjs/bull|pg-boss|graphile-worker|agenda|@hokify/agenda";
 
-pub(super) fn find(survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
+pub(super) fn find(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
+    let broker = if survey.packages.has(REDIS_QUEUES) { Broker::Redis(Vec::new()) } else { Broker::Unchecked };
+    Some(Work { place: FILE.to_owned(), broker, programs: scripts(survey, draft)? })
+}
+
+/// Adds the scripts of a project that has no known queue, without instances.
+pub(super) fn add_scripts_without_queue(survey: &Survey<'_>, draft: &mut Draft) {
+    if survey.language != runtime::NODE {
+        return;
+    }
+
+    for background in scripts(survey, draft).unwrap_or_default() {
+        let name = background.role.name();
+        let command_pattern = background.equivalent_pattern.clone().unwrap_or_default();
+        let runner = declared::adopt(survey, &background, &command_pattern, draft)
+            .or_else(|| declared::find(survey, background.role, &command_pattern, draft));
+        if runner.is_some() {
+            continue;
+        }
+
+        if draft.is_member {
+            draft.notice(format!(
+                "{FILE}: `{}` does not run, because a member has only one process: add it to the manifest that \
+                 `pm init` writes",
+                background.command
+            ));
+        } else {
+            add_process(&background, name, draft);
+            let doubt = background.doubt.unwrap_or_default();
+            draft.explain(FILE, format!("`{name}` runs only if you scale it, because {doubt}"));
+        }
+    }
+}
+
+fn scripts(survey: &Survey<'_>, draft: &Draft) -> Option<Vec<BackgroundProgram>> {
     let package: Value = serde_json::from_str(&survey.source.text(FILE)?).ok()?;
-    let uses_redis = survey.packages.has(REDIS_QUEUES);
-    let has_queue = uses_redis || survey.packages.has(DATABASE_QUEUES);
     // The script `start` may run the worker next to the server.
     let started = script_words(&package, vec!["start"]);
     let is_started = |name: &str| {
@@ -35,17 +70,22 @@ pub(super) fn find(survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
         let equivalent_pattern = format!(r"\b(run|yarn|pnpm) {name}(\s|$)");
         let mut background = BackgroundProgram::new(role, command, &equivalent_pattern, FILE);
         background.doubt_if(role == BackgroundRole::Scheduler, "the script may run once and exit");
-        background.doubt_if(!has_queue, "the project has no known library for queues");
+        background.doubt_if(!survey.packages.has(CHECKED_QUEUES), "the project has no library whose broker is known");
         background.doubt_if(has_separate_build(&package), "the script `build` does not build it");
         programs.push(background);
     }
 
-    let broker = if uses_redis { Broker::Redis(Vec::new()) } else { Broker::Unchecked };
-    Some(Work { place: FILE.to_owned(), broker, programs })
+    Some(programs)
 }
 
 /// True if the worker has a build script that the script `build` does not call.
 fn has_separate_build(package: &Value) -> bool {
     let built = script_words(package, vec!["build"]);
     ["build:worker", "worker:build"].into_iter().any(|name| script(package, name).is_some() && !built.contains(name))
+}
+
+/// True if the script `start` also runs a worker.
+pub(super) fn starts_worker_with_server(survey: &Survey<'_>) -> bool {
+    let package: Value = serde_json::from_str(&survey.source.text(FILE).unwrap_or_default()).unwrap_or_default();
+    script_words(&package, vec!["start"]).iter().any(|word| word.contains("worker"))
 }

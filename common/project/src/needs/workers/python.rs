@@ -10,21 +10,36 @@ use crate::evidence::code::{File, Match};
 use crate::needs::Survey;
 use crate::needs::variables::Variables;
 
-/// The processes of a Celery worker. Its own default is one for each core of the node, whatever the memory allows.
-const CELERY_CONCURRENCY: u32 = 2;
+/// The processes of a worker of Celery or Dramatiq. Their default is one for each core of the node, whatever the memory allows.
+pub(super) const WORKER_PROCESSES: u32 = 2;
 /// The most characters of `RQ_QUEUES` that are read.
 const RQ_SETTING_MAX_CHARACTERS: usize = 4000;
 
-pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
-    let Some(application) = celery_application(survey) else {
-        draft.notice(format!(
-            "{} has Celery, but its application was not found: to run a worker, write a Procfile with a line such as \
-             `worker: celery -A MODULE worker`",
-            survey.packages.get("celery")?.file
-        ));
-        return None;
-    };
+/// A file of the project as Python imports it.
+pub(super) struct PythonModule {
+    /// The directory that must be in Python's path; none for the top of the project.
+    pub(super) directory: Option<String>,
+    pub(super) name: String,
+}
 
+impl PythonModule {
+    pub(super) fn new(survey: &Survey<'_>, path: &str) -> Self {
+        let django_directory = survey.uses("Django").and_then(|django| django.file.strip_suffix("/manage.py"));
+        let directory = django_directory.or_else(|| (!survey.source.has("src/__init__.py")).then_some("src"));
+        let inside = directory.and_then(|directory| path.strip_prefix(directory)?.strip_prefix('/'));
+
+        let name = inside.unwrap_or(path).trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        Self { directory: inside.and(directory).map(str::to_owned), name }
+    }
+
+    /// The beginning of a command that imports the module.
+    pub(super) fn environment(&self) -> String {
+        self.directory.as_ref().map(|directory| format!("env PYTHONPATH={} ", quoted(directory))).unwrap_or_default()
+    }
+}
+
+pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, _: &mut Draft) -> Option<Work> {
+    let application = celery_application(survey)?;
     let place = application.place();
     let celery = celery_command(survey, &application);
     let schedule =
@@ -69,23 +84,14 @@ fn celery_after_factory<'a>(survey: &'a Survey<'_>) -> Option<Match<'a>> {
 
 /// The command up to Celery's subcommand.
 fn celery_command(survey: &Survey<'_>, application: &Match<'_>) -> String {
-    let path = application.file.path.as_str();
-    let django_directory = survey.uses("Django").and_then(|django| django.file.strip_suffix("/manage.py"));
-    let directory = django_directory.or_else(|| (!survey.source.has("src/__init__.py")).then_some("src"));
-    let inside = directory.and_then(|directory| Some((directory, path.strip_prefix(directory)?.strip_prefix('/')?)));
-
-    let (prefix, file) = match inside {
-        Some((directory, file)) => (format!("env PYTHONPATH={} ", quoted(directory)), file),
-        None => (String::new(), path),
-    };
-    let module = file.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
-    format!("{prefix}celery -A {}", quoted(&format!("{module}:{}", application.group(1))))
+    let module = PythonModule::new(survey, &application.file.path);
+    format!("{}celery -A {}", module.environment(), quoted(&format!("{}:{}", module.name, application.group(1))))
 }
 
 fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
     let mut command = format!("{celery} worker --loglevel INFO");
     if survey.code.find(pattern!(r"(?i)(worker|celeryd)_concurrency")).is_none() {
-        command = format!("{command} --concurrency {CELERY_CONCURRENCY}");
+        command = format!("{command} --concurrency {WORKER_PROCESSES}");
     }
 
     // Without a list of queues in the settings, a worker takes only the default queue.
@@ -95,7 +101,7 @@ fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundPr
         command = format!("{command} --queues {}", queues.join(","));
     }
 
-    BackgroundProgram::new(BackgroundRole::Worker, command, r"celery\b.*[ \x22]worker\b", place)
+    BackgroundProgram::worker(command, place)
 }
 
 fn celery_beat(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
@@ -140,7 +146,7 @@ fn celery_broker(survey: &Survey<'_>, variables: &Variables) -> Broker {
     Broker::Redis(names)
 }
 
-pub(super) fn rq(survey: &Survey<'_>) -> Option<Work> {
+pub(super) fn rq(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
     django_rq(survey).or_else(|| plain_rq(survey))
 }
 
@@ -156,7 +162,7 @@ fn django_rq(survey: &Survey<'_>) -> Option<Work> {
     let command = format!("python {} rqworker --with-scheduler {}", quoted(manage), queues.join(" "));
 
     let place = setting.place();
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, command.trim_end(), r"\brqworker", &place);
+    let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
     worker.doubt_if(queues.is_empty(), "the names of its queues are computed");
     worker.doubt_if(
         pattern!(r#"['"](HOST|URL)['"] *: *['"]"#).is_match(value),
@@ -181,7 +187,7 @@ fn plain_rq(survey: &Survey<'_>) -> Option<Work> {
         }
     };
 
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, command.trim_end(), r"\brq ?worker\b", &place);
+    let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
     worker.doubt_if(own_program.is_none() && names.contains(&None), "the names of its queues are computed");
     worker.doubt_if(survey.code.find(pattern!(r"\.enqueue\w*\(|\.delay\(")).is_none(), "no task was found");
     Some(Work { place, broker: Broker::Redis(Vec::new()), programs: vec![worker] })

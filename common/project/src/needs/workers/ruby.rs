@@ -1,10 +1,11 @@
-//! The workers of Sidekiq, Solid Queue and GoodJob. None of them needs a separate process for scheduled jobs.
+//! The workers of Ruby's queues.
 
 use common::pattern::pattern;
 
 use super::broker::Broker;
-use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use super::{BackgroundProgram, Work, distinct_queues};
 use crate::draft::Draft;
+use crate::needs::variables::Variables;
 use crate::needs::{Survey, background};
 
 /// The adapter of Active Job in production.
@@ -24,7 +25,12 @@ fn adapter<'a>(survey: &'a Survey<'_>) -> Option<Adapter<'a>> {
     Some(Adapter { name: assignment.group(1), place: assignment.place() })
 }
 
-pub(super) fn sidekiq(survey: &Survey<'_>) -> Option<Work> {
+/// The place that makes this the adapter of Active Job.
+fn adapter_place(survey: &Survey<'_>, name: &str) -> Option<String> {
+    adapter(survey).filter(|adapter| adapter.name == name).map(|adapter| adapter.place)
+}
+
+pub(super) fn sidekiq(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
     let own_job = survey.code.find(pattern!(r"include +Sidekiq::(Job|Worker)\b")).map(|job| job.place());
     let evidence = match adapter(survey) {
         Some(Adapter { name: "sidekiq", place }) => Some(place),
@@ -34,7 +40,7 @@ pub(super) fn sidekiq(survey: &Survey<'_>) -> Option<Work> {
     };
 
     let place = evidence.clone().unwrap_or_else(|| "Gemfile".to_owned());
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, sidekiq_command(survey), r"\bsidekiq\b", &place);
+    let mut worker = BackgroundProgram::worker(sidekiq_command(survey), &place);
     worker.doubt_if(evidence.is_none(), "no job is known to use Sidekiq");
     worker.doubt_if(survey.uses("Rails").is_none(), "Sidekiq needs `--require` without Rails");
     Some(Work { place, broker: Broker::Redis(vec!["REDIS_URL"]), programs: vec![worker] })
@@ -53,16 +59,57 @@ fn sidekiq_command(survey: &Survey<'_>) -> String {
     format!("{command} --queue {}", queues.join(" --queue "))
 }
 
-pub(super) fn solid_queue(survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
+pub(super) fn solid_queue(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
     let command =
         if survey.source.has("bin/jobs") { "bundle exec ruby bin/jobs" } else { "bundle exec rake solid_queue:start" };
-    let queue = DatabaseQueue { adapter: "solid_queue", table: "solid_queue_jobs", command };
-    queue.find(survey, r"bin/jobs\b|solid_queue:start", draft)
+    let queue = DatabaseQueue {
+        adapter: "solid_queue",
+        table: "solid_queue_jobs",
+        command,
+        name_in_server: Some("Solid Queue"),
+    };
+    queue.find(survey, draft)
 }
 
-pub(super) fn good_job(survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
-    let queue = DatabaseQueue { adapter: "good_job", table: "good_jobs", command: "bundle exec good_job start" };
-    queue.find(survey, r"\bgood_job\b", draft)
+pub(super) fn good_job(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
+    let queue = DatabaseQueue {
+        adapter: "good_job",
+        table: "good_jobs",
+        command: "bundle exec good_job start",
+        name_in_server: Some("GoodJob"),
+    };
+    queue.find(survey, draft)
+}
+
+pub(super) fn delayed_job(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
+    let command = "bundle exec rake jobs:work";
+    let queue = DatabaseQueue { adapter: "delayed_job", table: "delayed_jobs", command, name_in_server: None };
+    queue.find(survey, draft).or_else(|| {
+        let mut worker = BackgroundProgram::worker(command, "Gemfile");
+        worker.doubt_if(true, "it is not the adapter of Active Job");
+        Some(Work::of(worker, Broker::Unchecked))
+    })
+}
+
+pub(super) fn que(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
+    let place = adapter_place(survey, "que")?;
+    let mut worker = BackgroundProgram::worker("bundle exec que", &place);
+    // Que's triggers and functions are missing in a database that was loaded from `db/schema.rb`.
+    let has_tables = survey.source.text("db/structure.sql").is_some_and(|text| text.contains("que_jobs"));
+    worker.doubt_if(!has_tables, "db/structure.sql does not have the queue's tables");
+    Some(Work::of(worker, Broker::Postgres))
+}
+
+pub(super) fn resque(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
+    let place = adapter_place(survey, "resque")?;
+    // Without GRACEFUL_TERM, Resque kills the running job as soon as the worker is asked to stop.
+    let command = "env QUEUE='*' GRACEFUL_TERM=1 bundle exec rake environment resque:work";
+    let has_own_address =
+        survey.code.matches(pattern!(r"Resque\.redis *=.*")).any(|line| !line.group(0).contains("ENV"));
+
+    let mut worker = BackgroundProgram::worker(command, &place);
+    worker.doubt_if(has_own_address, "its broker's address does not come from a variable");
+    Some(Work::of(worker, Broker::Redis(vec!["REDIS_URL"])))
 }
 
 /// A queue whose jobs wait in the application's database.
@@ -71,20 +118,23 @@ struct DatabaseQueue {
     /// A table that its migrations create.
     table: &'static str,
     command: &'static str,
+    /// Its name in `background`, if it can run inside the web server.
+    name_in_server: Option<&'static str>,
 }
 
 impl DatabaseQueue {
-    fn find(&self, survey: &Survey<'_>, equivalent_pattern: &str, draft: &Draft) -> Option<Work> {
-        let Adapter { name, place } = adapter(survey)?;
-        if name != self.adapter || background::rails_queue_in_server(survey.source, draft).is_some() {
-            return None;
+    fn find(&self, survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
+        let in_server = background::rails_queue_in_server(survey.source, draft);
+        if in_server.is_some_and(|work| Some(work.library.as_str()) == self.name_in_server) {
+            return Some(Work::without_programs());
         }
+        let place = adapter_place(survey, self.adapter)?;
 
         let has_table = |text: &str| text.contains(self.table);
         let has_tables = survey.code.0.iter().any(|file| file.path.starts_with("db/") && has_table(&file.text))
             || survey.source.text("db/structure.sql").is_some_and(|text| has_table(&text));
 
-        let mut worker = BackgroundProgram::new(BackgroundRole::Worker, self.command, equivalent_pattern, &place);
+        let mut worker = BackgroundProgram::worker(self.command, &place);
         worker.doubt_if(!has_tables, "no schema or migration has the queue's tables");
         Some(Work { place, broker: Broker::Unchecked, programs: vec![worker] })
     }

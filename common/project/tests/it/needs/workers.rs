@@ -9,7 +9,8 @@ use project::{Approach, ComposeOptions, ExistingApplication, ExistingType};
 use super::{FLASK, Files, assert_has, check, django, plan_for};
 use crate::projects::{detect_compose, detect_with};
 
-const CELERY_SETTINGS: &str = "CELERY_BROKER_URL = os.environ.get('CELERY_BROKER_URL', 'redis://localhost:6379/0')
+pub(super) const CELERY_SETTINGS: &str =
+    "CELERY_BROKER_URL = os.environ.get('CELERY_BROKER_URL', 'redis://localhost:6379/0')
 CELERY_BEAT_SCHEDULE = {'invoices': {'task': 'shop.tasks.send_invoices', 'schedule': 3600}}
 ";
 const RAILS_IMAGE: (&str, &str) = (
@@ -17,7 +18,7 @@ const RAILS_IMAGE: (&str, &str) = (
     "FROM ruby:3.4\nWORKDIR /rails\nCOPY . .\nENTRYPOINT [\"/rails/bin/docker-entrypoint\"]\n\
      CMD [\"./bin/rails\", \"server\"]\n",
 );
-const SIDEKIQ: &str = "config.active_job.queue_adapter = :sidekiq\n";
+pub(super) const SIDEKIQ: &str = "config.active_job.queue_adapter = :sidekiq\n";
 const SOLID_QUEUE: &str = "config.active_job.queue_adapter = :solid_queue\n";
 const KAMAL: &str = "service: shop
 image: shop
@@ -32,19 +33,19 @@ volumes: ['shop_files:/rails/invoices', '/etc/ssl:/etc/ssl:ro']
 const VERCEL: (&str, &str) =
     ("vercel.json", r#"{"crons": [{"path": "/api/digest", "schedule": "0 8 * * *"}], "regions": ["fra1"]}"#);
 
-fn celery<'a>(requirements: &'a str, settings: &'a str) -> Vec<(&'a str, &'a str)> {
+pub(super) fn celery<'a>(requirements: &'a str, settings: &'a str) -> Vec<(&'a str, &'a str)> {
     let mut files = django(requirements, settings);
     files.push(("shop/celery.py", "app = Celery('shop')\n"));
     files
 }
 
-fn rails<'a>(gems: &'a str, production: &'a str, others: &Files<'a>) -> Vec<(&'a str, &'a str)> {
+pub(super) fn rails<'a>(gems: &'a str, production: &'a str, others: &Files<'a>) -> Vec<(&'a str, &'a str)> {
     let mut files = vec![("Gemfile", gems), ("bin/rails", ""), ("config/environments/production.rb", production)];
     files.extend(others);
     files
 }
 
-fn laravel(example: &str) -> [(&str, &str); 7] {
+pub(super) fn laravel(example: &str) -> [(&str, &str); 7] {
     [
         ("composer.json", r#"{"require": {"laravel/framework": "^12"}}"#),
         ("artisan", ""),
@@ -56,7 +57,7 @@ fn laravel(example: &str) -> [(&str, &str); 7] {
     ]
 }
 
-fn spec_of(files: &Files<'_>, approach: Approach) -> VersionSpec {
+pub(super) fn spec_of(files: &Files<'_>, approach: Approach) -> VersionSpec {
     let project = detect_with(files, &[], approach, &ExistingApplication::default()).unwrap();
     let checked = manifest::parse(&project.manifest).unwrap_or_else(|faults| panic!("{faults:?}"));
     assert_eq!(checked.notices, [], "{}", project.manifest);
@@ -69,7 +70,7 @@ fn quantities(spec: &VersionSpec) -> String {
     types.collect::<Vec<_>>().join(" ")
 }
 
-fn planned_quantities(files: &Files<'_>) -> String {
+pub(super) fn planned_quantities(files: &Files<'_>) -> String {
     quantities(&spec_of(files, Approach::LanguageWithPort))
 }
 
