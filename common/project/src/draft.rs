@@ -178,6 +178,8 @@ pub(crate) struct Process {
     pub(crate) crons: Vec<Cron>,
     /// The work that it probably does without a request.
     pub(crate) background_work: Option<BackgroundWork>,
+    /// The queues that a worker takes, as the plan describes them.
+    pub(crate) queues: Option<String>,
     pub(crate) stop: Option<StopSettings>,
     /// Other keys of the type.
     pub(crate) keys: Keys,
@@ -251,6 +253,7 @@ impl Process {
             env: BTreeMap::new(),
             crons: Vec::new(),
             background_work: None,
+            queues: None,
             stop: None,
             keys: Keys::new(),
         }

@@ -97,7 +97,8 @@ impl File {
 
         let is_code = |line: &&str| {
             let start = line.trim_start();
-            line.len() <= LINE_MAX_BYTES && !start.starts_with('#') && !start.starts_with("//")
+            let is_attribute = path.ends_with(".php") && start.starts_with("#[");
+            line.len() <= LINE_MAX_BYTES && (is_attribute || !start.starts_with('#')) && !start.starts_with("//")
         };
         let text: String = text
             .lines()

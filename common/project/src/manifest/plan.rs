@@ -82,6 +82,11 @@ fn describe_command(command: &Command, when: &str) -> String {
 }
 
 fn describe_process(process: &Process) -> String {
+    let program = describe_program(process);
+    process.queues.as_ref().map_or_else(|| program.clone(), |queues| format!("{program}, and takes {queues}"))
+}
+
+fn describe_program(process: &Process) -> String {
     let name = &process.name;
     match &process.program {
         Program::Shell(text) => {

@@ -11,6 +11,7 @@ mod laravel;
 mod node;
 mod python;
 mod python_queues;
+mod queue_names;
 mod ruby;
 mod symfony;
 mod table;
@@ -19,6 +20,7 @@ pub(super) mod unplanned;
 use common::pattern::pattern;
 
 use self::broker::{Broker, BrokerState};
+use self::queue_names::QueueNames;
 use self::table::{Placement, QueuePackage};
 use super::Survey;
 use super::variables::Variables;
@@ -58,6 +60,7 @@ struct BackgroundProgram {
     command: String,
     /// A pattern for the project's own commands that do the same; none if it is the library's pattern.
     equivalent_pattern: Option<String>,
+    queues: QueueNames,
     /// A release command that it needs.
     setup: Option<String>,
     /// The file that it comes from.
@@ -97,6 +100,7 @@ impl BackgroundProgram {
             command: command.into(),
             equivalent_pattern: None,
             setup: None,
+            queues: QueueNames::default(),
             place: place.to_owned(),
             doubt: None,
             missing_broker: None,
@@ -205,6 +209,7 @@ fn leave_to_declared(survey: &Survey<'_>, used: &UsedQueue, background: &Backgro
 
     if background.role == BackgroundRole::Worker {
         declared::report(survey, used, &runner, draft);
+        queue_names::warn_about_missed(survey, background, draft);
     }
     true
 }
@@ -233,6 +238,9 @@ fn add_program(survey: &Survey<'_>, queue: &QueuePackage, background: &Backgroun
         add_cron(background, draft);
     } else {
         add_process(background, &name, draft);
+        if background.queues.configuration.is_some() {
+            queue_names::warn_about_missed(survey, background, draft);
+        }
         if let Some(doubt) = background.doubt
             && !declared::is_scaled(survey, &name)
         {
@@ -259,6 +267,7 @@ fn add_process(background: &BackgroundProgram, name: &str, draft: &mut Draft) {
     let image = image_of(draft);
     let mut process = Process::new(name, program(image.as_ref(), &background.command), &background.place);
     process.is_worker = true;
+    process.queues = background.queues.describe();
 
     if let Some(web) = draft.processes.iter().find(|process| !process.is_worker) {
         process.env.clone_from(&web.env);

@@ -3,7 +3,7 @@
 use common::pattern::pattern;
 
 use super::broker::Broker;
-use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
+use super::{BackgroundProgram, BackgroundRole, Work, queue_names};
 use crate::draft::Draft;
 use crate::needs::Survey;
 use crate::needs::variables::Variables;
@@ -16,8 +16,7 @@ pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft
     let mut programs = Vec::new();
     let mut broker = Broker::Unchecked;
 
-    if let Some(job) = survey.code.find(pattern!(r"\bimplements\b.*\bShouldQueue|Mail::.*queue\(")) {
-        let place = job.place();
+    if let Some(place) = queue_evidence(survey, variables) {
         let connection = choose_connection(survey, variables, draft);
         if connection == "sync" {
             draft.explain(&place, format!("jobs run inside requests, because {CONNECTION_VARIABLE} is `sync`"));
@@ -36,6 +35,25 @@ pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft
 
     let place = programs.first().map(|first| first.place.clone()).unwrap_or_default();
     Some(Work { place, broker, programs })
+}
+
+/// The place that shows that jobs are queued. Packages queue jobs too, so a usable connection is enough.
+fn queue_evidence(survey: &Survey<'_>, variables: &Variables) -> Option<String> {
+    let job = pattern!(
+        r"\bimplements\b[^{]*\bShould(Queue|Broadcast\b)|Mail::[^;]*\b(queue|later)\(|\bdispatch\(\s*(static )?(function|fn)\b|Artisan::queue\("
+    );
+    if let Some(job) = survey.code.find(job) {
+        return Some(job.place());
+    }
+
+    let variable = variables.get(CONNECTION_VARIABLE);
+    let chosen = survey.existing.variables.get(CONNECTION_VARIABLE);
+    let connection = chosen.or_else(|| variable?.example.as_ref()).or_else(|| variable?.default.as_ref());
+    match connection.map_or("database", String::as_str) {
+        "redis" => Some(variable.map_or("composer.json", |variable| &variable.place).to_owned()),
+        "database" => survey.source.find(|path| path.ends_with("_create_jobs_table.php")).next().cloned(),
+        _ => None,
+    }
 }
 
 /// The connection that the application will use. The example's choice is set if the cluster can provide it.
@@ -79,18 +97,19 @@ fn scheduler(survey: &Survey<'_>, place: &str) -> BackgroundProgram {
 }
 
 fn worker(survey: &Survey<'_>, connection: &str, place: &str) -> BackgroundProgram {
-    let named = survey.code.matches(pattern!(r#"(?:onQueue\(|\$queue *= *)['"](\w[\w.-]*)['"]"#));
-    let queues = distinct_queues(["default"].into_iter().chain(named.map(|queue| queue.group(1))));
+    let mut queues = queue_names::of_laravel(survey);
 
     let command = if connection == "redis" && survey.packages.has("laravel/horizon") {
+        queues.configuration = Some("config/horizon.php".to_owned());
         "php artisan horizon".to_owned()
-    } else if queues.len() > 1 {
-        format!("php artisan queue:work --queue={}", queues.join(","))
+    } else if queues.names.len() > 1 {
+        format!("php artisan queue:work --queue={}", queues.names.join(","))
     } else {
         "php artisan queue:work".to_owned()
     };
 
     let mut worker = BackgroundProgram::worker(command, place);
+    worker.queues = queues;
     worker.doubt_if(!PROVIDED_CONNECTIONS.contains(&connection), "its connection is neither `database` nor `redis`");
     worker
 }

@@ -4,6 +4,7 @@ use common::launch::quoted;
 use common::pattern::{capture, pattern};
 
 use super::broker::Broker;
+use super::queue_names::QueueNames;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
 use crate::draft::Draft;
 use crate::evidence::code::{File, Match};
@@ -96,12 +97,13 @@ fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundPr
 
     // Without a list of queues in the settings, a worker takes only the default queue.
     let routes = survey.code.matches(pattern!(r#"(?i)(?:\b|default_)queue['"]? *[=:] *['"](\w[\w.-]*)['"]"#));
-    let queues = distinct_queues(["celery"].into_iter().chain(routes.map(|route| route.group(1))));
-    if queues.len() > 1 && survey.code.find(pattern!(r"(?i)(task|celery)_queues\b")).is_none() {
-        command = format!("{command} --queues {}", queues.join(","));
+    let mut queues = QueueNames::new(["celery"].into_iter().chain(routes.map(|route| route.group(1))));
+    queues.configuration = survey.code.find(pattern!(r"(?i)(task|celery)_queues\b")).map(|list| list.file.path.clone());
+    if queues.names.len() > 1 && queues.configuration.is_none() {
+        command = format!("{command} --queues {}", queues.names.join(","));
     }
 
-    BackgroundProgram::worker(command, place)
+    BackgroundProgram { queues, ..BackgroundProgram::worker(command, place) }
 }
 
 fn celery_beat(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
@@ -163,6 +165,7 @@ fn django_rq(survey: &Survey<'_>) -> Option<Work> {
 
     let place = setting.place();
     let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
+    worker.queues = QueueNames::new(queues.iter().copied());
     worker.doubt_if(queues.is_empty(), "the names of its queues are computed");
     worker.doubt_if(
         pattern!(r#"['"](HOST|URL)['"] *: *['"]"#).is_match(value),
@@ -188,6 +191,9 @@ fn plain_rq(survey: &Survey<'_>) -> Option<Work> {
     };
 
     let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
+    if own_program.is_none() {
+        worker.queues = QueueNames::new(names.iter().flatten().copied());
+    }
     worker.doubt_if(own_program.is_none() && names.contains(&None), "the names of its queues are computed");
     worker.doubt_if(survey.code.find(pattern!(r"\.enqueue\w*\(|\.delay\(")).is_none(), "no task was found");
     Some(Work { place, broker: Broker::Redis(Vec::new()), programs: vec![worker] })

@@ -3,7 +3,7 @@
 use common::pattern::pattern;
 
 use super::broker::Broker;
-use super::{BackgroundProgram, Work, distinct_queues};
+use super::{BackgroundProgram, Work, queue_names};
 use crate::draft::Draft;
 use crate::needs::variables::Variables;
 use crate::needs::{Survey, background};
@@ -40,23 +40,27 @@ pub(super) fn sidekiq(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Opti
     };
 
     let place = evidence.clone().unwrap_or_else(|| "Gemfile".to_owned());
-    let mut worker = BackgroundProgram::worker(sidekiq_command(survey), &place);
+    let configuration = ["config/sidekiq.yml", "config/sidekiq.yml.erb"]
+        .into_iter()
+        .find(|file| survey.source.text(file).is_some_and(|text| text.contains("queues:")));
+    let mut worker = worker_with_queues(survey, "bundle exec sidekiq", "--queue", &place);
+    if let Some(file) = configuration {
+        "bundle exec sidekiq".clone_into(&mut worker.command);
+        worker.queues.configuration = Some(file.to_owned());
+    }
     worker.doubt_if(evidence.is_none(), "no job is known to use Sidekiq");
     worker.doubt_if(survey.uses("Rails").is_none(), "Sidekiq needs `--require` without Rails");
     Some(Work { place, broker: Broker::Redis(vec!["REDIS_URL"]), programs: vec![worker] })
 }
 
-/// Without a configuration file, Sidekiq takes only the default queue, so the command names the others.
-fn sidekiq_command(survey: &Survey<'_>) -> String {
-    let command = "bundle exec sidekiq";
-    let is_configured = survey.source.has("config/sidekiq.yml") || survey.source.has("config/sidekiq.yml.erb");
-    let named = survey.code.matches(pattern!(r#"(?:\bqueue_as[ (]+|\bsidekiq_options\b.*\bqueue: *)[:'"](\w[\w.-]*)"#));
-    let queues = distinct_queues(["default"].into_iter().chain(named.map(|queue| queue.group(1))));
-
-    if is_configured || queues.len() == 1 {
-        return command.to_owned();
+/// A worker that takes only the default queue, unless its command has an option for each queue.
+fn worker_with_queues(survey: &Survey<'_>, command: &str, option: &str, place: &str) -> BackgroundProgram {
+    let mut worker = BackgroundProgram::worker(command, place);
+    worker.queues = queue_names::of_ruby(survey);
+    if worker.queues.names.len() > 1 {
+        worker.command.extend(worker.queues.names.iter().flat_map(|name| [" ", option, " ", name]));
     }
-    format!("{command} --queue {}", queues.join(" --queue "))
+    worker
 }
 
 pub(super) fn solid_queue(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
@@ -93,7 +97,7 @@ pub(super) fn delayed_job(survey: &Survey<'_>, _: &Variables, draft: &mut Draft)
 
 pub(super) fn que(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
     let place = adapter_place(survey, "que")?;
-    let mut worker = BackgroundProgram::worker("bundle exec que", &place);
+    let mut worker = worker_with_queues(survey, "bundle exec que", "--queue-name", &place);
     // Que's triggers and functions are missing in a database that was loaded from `db/schema.rb`.
     let has_tables = survey.source.text("db/structure.sql").is_some_and(|text| text.contains("que_jobs"));
     worker.doubt_if(!has_tables, "db/structure.sql does not have the queue's tables");

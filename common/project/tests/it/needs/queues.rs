@@ -1,6 +1,6 @@
 //! Every queue and scheduler of a project runs, or is named with a warning.
 
-use super::workers::{CELERY_SETTINGS, celery, planned_quantities, rails};
+use super::workers::{CELERY_SETTINGS, SIDEKIQ, celery, laravel, planned_quantities, rails};
 use super::{FLASK, SETTINGS, check, django};
 
 const DRAMATIQ: &str = "dramatiq.set_broker(RedisBroker(url=os.environ['REDIS_URL']))\n";
@@ -91,4 +91,25 @@ fn queue_of_a_workspace_gets_a_warning_unless_a_member_runs_it() {
 
     check(&files, &["apps/api/package.json: no worker runs for bullmq"]);
     check(&with_worker, &["`worker` probably runs the tasks of bullmq", "!no worker"]);
+}
+
+#[test]
+fn worker_of_laravel_does_not_miss_queues() {
+    let code = "#[Queue('a')]\nfunction viaQueue(): string { return 'b'; }\n\
+        function viaQueues(): array { return ['sms' => 'c']; }\nQueue::route(Job::class, queue: 'd');\n";
+    let example = "QUEUE_CONNECTION=database\n";
+    let files = [&laravel(example)[..], &[("app/Routes.php", code)]].concat();
+    let only_table = [&laravel(example)[..5], &[("database/migrations/1_create_jobs_table.php", "")]].concat();
+
+    check(&files, &["takes the queues `default`, `a`, `b`, `mail`, `c`, `d`"]);
+    check(&only_table, &["queue:work`, and takes the queue `default`"]);
+}
+
+#[test]
+fn worker_of_sidekiq_does_not_miss_queues() {
+    let jobs = ("app/all.rb", "Job.set(queue: :low).perform_later\nself.deliver_later_queue_name = 'mail'\n");
+    let procfile = ("Procfile", "worker: bundle exec sidekiq -q default -q low\n");
+
+    check(&rails("gem 'sidekiq'\n", SIDEKIQ, &[jobs]), &["takes the queues `default`, `low`, `mail`"]);
+    check(&rails("gem 'sidekiq'\n", SIDEKIQ, &[jobs, procfile]), &["sends tasks to `mail`, but no worker"]);
 }
