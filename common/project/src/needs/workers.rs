@@ -22,8 +22,8 @@ use common::pattern::pattern;
 use self::broker::{Broker, BrokerState};
 use self::queue_names::QueueNames;
 use self::table::{Placement, QueuePackage};
-use super::Survey;
 use super::variables::Variables;
+use super::{Survey, slow_visitors};
 use crate::draft::cron::{Cron, CronAction};
 use crate::draft::programs::{image_of, program};
 use crate::draft::{Command, Draft, Keys, Process, StopSettings, label};
@@ -61,6 +61,10 @@ struct BackgroundProgram {
     /// A pattern for the project's own commands that do the same; none if it is the library's pattern.
     equivalent_pattern: Option<String>,
     queues: QueueNames,
+    /// A build command that writes a file for it.
+    build: Option<String>,
+    /// A warning that applies if it runs without that file.
+    warning_without_build: Option<String>,
     /// A release command that it needs.
     setup: Option<String>,
     /// The file that it comes from.
@@ -100,6 +104,8 @@ impl BackgroundProgram {
             command: command.into(),
             equivalent_pattern: None,
             setup: None,
+            build: None,
+            warning_without_build: None,
             queues: QueueNames::default(),
             place: place.to_owned(),
             doubt: None,
@@ -207,6 +213,15 @@ fn leave_to_declared(survey: &Survey<'_>, used: &UsedQueue, background: &Backgro
         .or_else(|| declared::find(survey, background.role, command_pattern, draft));
     let Some(runner) = runner else { return false };
 
+    let names_scheduler = |process: &Process| {
+        pattern!(r"--scheduler| -S ").is_match(&slow_visitors::start_text(survey.source, &process.program))
+    };
+    if let Some(warning) = &background.warning_without_build
+        && !draft.processes.iter().any(names_scheduler)
+    {
+        draft.warn(warning.clone());
+    }
+
     if background.role == BackgroundRole::Worker {
         declared::report(survey, used, &runner, draft);
         queue_names::warn_about_missed(survey, background, draft);
@@ -280,6 +295,12 @@ fn add_process(background: &BackgroundProgram, name: &str, draft: &mut Draft) {
     }
     if image.is_some() && draft.stop.is_none() {
         process.stop = Some(StopSettings { signal: "TERM".to_owned(), grace_seconds: IMAGE_GRACE_SECONDS });
+    }
+
+    if let Some(build) = &background.build {
+        draft.arrange(build, &background.place);
+    } else if let Some(warning) = &background.warning_without_build {
+        draft.warn(warning.clone());
     }
 
     // The plan's line for an image does not show its command.

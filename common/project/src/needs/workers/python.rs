@@ -39,7 +39,7 @@ impl PythonModule {
     }
 }
 
-pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, _: &mut Draft) -> Option<Work> {
+pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
     let application = celery_application(survey)?;
     let place = application.place();
     let celery = celery_command(survey, &application);
@@ -47,7 +47,7 @@ pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, _: &mut Draft) 
         survey.code.find(pattern!(r#"(?i)beat_schedule['"]?\]? *[=:]|add_periodic_task\(|['"]django_celery_beat['"]"#));
 
     let mut programs = vec![celery_worker(survey, &celery, &place)];
-    programs.extend(schedule.as_ref().map(|schedule| celery_beat(survey, &celery, &schedule.place())));
+    programs.extend(schedule.as_ref().map(|schedule| celery_beat(survey, &application, &schedule.place(), draft)));
 
     let has_tasks = survey.code.find(pattern!(r"@(\w+\.)*(shared_task|task)\b")).is_some();
     let is_eager = survey.code.matches(pattern!(r"(?i)always_eager *= *True")).any(|eager| eager.is_unconditional());
@@ -106,18 +106,43 @@ fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundPr
     BackgroundProgram { queues, ..BackgroundProgram::worker(command, place) }
 }
 
-fn celery_beat(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
+fn celery_beat(survey: &Survey<'_>, application: &Match<'_>, place: &str, draft: &Draft) -> BackgroundProgram {
     let uses_database = survey.code.find(pattern!(r#"['"]django_celery_beat['"]"#)).is_some();
     let names_scheduler = survey.code.find(pattern!(r"(?i)beat_scheduler\b")).is_some();
+    let forgets_last_runs = !uses_database && !names_scheduler;
+    // Nothing can be added to an image.
+    let gets_own_scheduler = forgets_last_runs && !draft.is_image();
+
     let option = if uses_database && !names_scheduler {
         "--scheduler django_celery_beat.schedulers:DatabaseScheduler"
+    } else if gets_own_scheduler {
+        "--scheduler paasmaker_beat:Scheduler"
     } else {
         // In the application's directory, this file would look like data that must be kept.
         "--schedule /tmp/celerybeat-schedule"
     };
 
-    let command = format!("{celery} beat --loglevel INFO {option}");
-    BackgroundProgram::new(BackgroundRole::Scheduler, command, r"celery\b.*[ \x22](beat|--beat|-B)\b", place)
+    // Celery searches the working directory for the application, but not for the scheduler.
+    let directory = PythonModule::new(survey, &application.file.path).directory;
+    let environment = if gets_own_scheduler && directory.is_none() { "env PYTHONPATH=.:$PYTHONPATH " } else { "" };
+    let celery = celery_command(survey, application);
+    let command = format!("{environment}{celery} beat --loglevel INFO {option}");
+    let mut beat =
+        BackgroundProgram::new(BackgroundRole::Scheduler, command, r"celery\b.*[ \x22](beat|--beat|-B)\b", place);
+    if gets_own_scheduler {
+        let path = quoted(&format!("{}/paasmaker_beat.py", directory.as_deref().unwrap_or(".")));
+        beat.build = Some(format!("cat > {path} <<'END'\n{}END", include_str!("beat.py")));
+    }
+
+    let interval = pattern!(r#"(?:['"]schedule['"]: *|add_periodic_task\(\s*)(?:\d|[\w.]*timedelta\()"#);
+    if forgets_last_runs && let Some(interval) = survey.code.find(interval) {
+        beat.warning_without_build = Some(format!(
+            "{}: each deployment restarts the intervals of Celery Beat, so a task with a long interval may never run: \
+             use `crontab` for it, or the scheduler of `celery-redbeat`",
+            interval.place()
+        ));
+    }
+    beat
 }
 
 /// Celery prefers the variables `CELERY_BROKER_URL` and `CELERY_RESULT_BACKEND` to the project's settings.

@@ -113,3 +113,12 @@ fn worker_of_sidekiq_does_not_miss_queues() {
     check(&rails("gem 'sidekiq'\n", SIDEKIQ, &[jobs]), &["takes the queues `default`, `low`, `mail`"]);
     check(&rails("gem 'sidekiq'\n", SIDEKIQ, &[jobs, procfile]), &["sends tasks to `mail`, but no worker"]);
 }
+
+#[test]
+fn intervals_of_celery_do_not_restart_with_each_release() {
+    let files = celery("django\ncelery[redis]\n", CELERY_SETTINGS);
+    let declared = [&files[..], &[("Procfile", "web: serve\nbeat: celery -A shop beat\n")]].concat();
+
+    check(&files, &["--scheduler paasmaker_beat:Scheduler", "cat > ./paasmaker_beat.py", "!restarts the intervals"]);
+    check(&declared, &["restarts the intervals", "!paasmaker_beat"]);
+}
