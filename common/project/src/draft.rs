@@ -69,6 +69,8 @@ pub(crate) struct Draft {
     pub(crate) has_members: bool,
     /// True for the draft of one member of a workspace, which has only one process.
     pub(crate) is_member: bool,
+    /// The queues and schedulers of members, until all members are known.
+    pub(crate) member_queues: Vec<member::MemberQueue>,
     /// True for a member without its own example of variables. It sees that of its workspace.
     pub(crate) inherits_example: bool,
     /// True if a file has declared only workers, although the project has a web server.
@@ -179,6 +181,8 @@ pub(crate) struct Process {
     pub(crate) crons: Vec<Cron>,
     /// The work that it probably does without a request.
     pub(crate) background_work: Option<BackgroundWork>,
+    /// The queues that a worker takes, as the plan describes them.
+    pub(crate) queues: Option<String>,
     pub(crate) stop: Option<StopSettings>,
     /// Other keys of the type.
     pub(crate) keys: Keys,
@@ -252,6 +256,7 @@ impl Process {
             env: BTreeMap::new(),
             crons: Vec::new(),
             background_work: None,
+            queues: None,
             stop: None,
             keys: Keys::new(),
         }
@@ -260,6 +265,14 @@ impl Process {
     /// Adds a command that runs before each start.
     pub(crate) fn startup(&mut self, text: impl Into<String>, reason: &str) {
         self.startup.push(Command::new(text, reason));
+    }
+
+    /// Records that it probably runs the tasks of a library.
+    pub(crate) fn add_background_work(&mut self, library: &str, reason: &str) {
+        match &mut self.background_work {
+            Some(work) => work.library = format!("{}, {library}", work.library),
+            None => self.background_work = Some(BackgroundWork::new(library, reason)),
+        }
     }
 
     /// Keeps previews from running its crons and, for a worker, its instances.

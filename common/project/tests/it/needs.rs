@@ -15,6 +15,7 @@ mod own_setup;
 mod packages;
 mod platforms;
 mod production;
+mod queues;
 mod results;
 mod reuse;
 mod slow_visitors;

@@ -4,34 +4,50 @@ use common::launch::quoted;
 use common::pattern::{capture, pattern};
 
 use super::broker::Broker;
+use super::queue_names::QueueNames;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
 use crate::draft::Draft;
 use crate::evidence::code::{File, Match};
 use crate::needs::Survey;
 use crate::needs::variables::Variables;
 
-/// The processes of a Celery worker. Its own default is one for each core of the node, whatever the memory allows.
-const CELERY_CONCURRENCY: u32 = 2;
+/// The processes of a worker of Celery or Dramatiq. Their default is one for each core of the node, whatever the memory allows.
+pub(super) const WORKER_PROCESSES: u32 = 2;
 /// The most characters of `RQ_QUEUES` that are read.
 const RQ_SETTING_MAX_CHARACTERS: usize = 4000;
 
-pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
-    let Some(application) = celery_application(survey) else {
-        draft.notice(format!(
-            "{} has Celery, but its application was not found: to run a worker, write a Procfile with a line such as \
-             `worker: celery -A MODULE worker`",
-            survey.packages.get("celery")?.file
-        ));
-        return None;
-    };
+/// A file of the project as Python imports it.
+pub(super) struct PythonModule {
+    /// The directory that must be in Python's path; none for the top of the project.
+    pub(super) directory: Option<String>,
+    pub(super) name: String,
+}
 
+impl PythonModule {
+    pub(super) fn new(survey: &Survey<'_>, path: &str) -> Self {
+        let django_directory = survey.uses("Django").and_then(|django| django.file.strip_suffix("/manage.py"));
+        let directory = django_directory.or_else(|| (!survey.source.has("src/__init__.py")).then_some("src"));
+        let inside = directory.and_then(|directory| path.strip_prefix(directory)?.strip_prefix('/'));
+
+        let name = inside.unwrap_or(path).trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        Self { directory: inside.and(directory).map(str::to_owned), name }
+    }
+
+    /// The beginning of a command that imports the module.
+    pub(super) fn environment(&self) -> String {
+        self.directory.as_ref().map(|directory| format!("env PYTHONPATH={} ", quoted(directory))).unwrap_or_default()
+    }
+}
+
+pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
+    let application = celery_application(survey)?;
     let place = application.place();
     let celery = celery_command(survey, &application);
     let schedule =
         survey.code.find(pattern!(r#"(?i)beat_schedule['"]?\]? *[=:]|add_periodic_task\(|['"]django_celery_beat['"]"#));
 
     let mut programs = vec![celery_worker(survey, &celery, &place)];
-    programs.extend(schedule.as_ref().map(|schedule| celery_beat(survey, &celery, &schedule.place())));
+    programs.extend(schedule.as_ref().map(|schedule| celery_beat(survey, &application, &schedule.place(), draft)));
 
     let has_tasks = survey.code.find(pattern!(r"@(\w+\.)*(shared_task|task)\b")).is_some();
     let is_eager = survey.code.matches(pattern!(r"(?i)always_eager *= *True")).any(|eager| eager.is_unconditional());
@@ -69,47 +85,64 @@ fn celery_after_factory<'a>(survey: &'a Survey<'_>) -> Option<Match<'a>> {
 
 /// The command up to Celery's subcommand.
 fn celery_command(survey: &Survey<'_>, application: &Match<'_>) -> String {
-    let path = application.file.path.as_str();
-    let django_directory = survey.uses("Django").and_then(|django| django.file.strip_suffix("/manage.py"));
-    let directory = django_directory.or_else(|| (!survey.source.has("src/__init__.py")).then_some("src"));
-    let inside = directory.and_then(|directory| Some((directory, path.strip_prefix(directory)?.strip_prefix('/')?)));
-
-    let (prefix, file) = match inside {
-        Some((directory, file)) => (format!("env PYTHONPATH={} ", quoted(directory)), file),
-        None => (String::new(), path),
-    };
-    let module = file.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
-    format!("{prefix}celery -A {}", quoted(&format!("{module}:{}", application.group(1))))
+    let module = PythonModule::new(survey, &application.file.path);
+    format!("{}celery -A {}", module.environment(), quoted(&format!("{}:{}", module.name, application.group(1))))
 }
 
 fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
     let mut command = format!("{celery} worker --loglevel INFO");
     if survey.code.find(pattern!(r"(?i)(worker|celeryd)_concurrency")).is_none() {
-        command = format!("{command} --concurrency {CELERY_CONCURRENCY}");
+        command = format!("{command} --concurrency {WORKER_PROCESSES}");
     }
 
     // Without a list of queues in the settings, a worker takes only the default queue.
     let routes = survey.code.matches(pattern!(r#"(?i)(?:\b|default_)queue['"]? *[=:] *['"](\w[\w.-]*)['"]"#));
-    let queues = distinct_queues(["celery"].into_iter().chain(routes.map(|route| route.group(1))));
-    if queues.len() > 1 && survey.code.find(pattern!(r"(?i)(task|celery)_queues\b")).is_none() {
-        command = format!("{command} --queues {}", queues.join(","));
+    let mut queues = QueueNames::new(["celery"].into_iter().chain(routes.map(|route| route.group(1))));
+    queues.configuration = survey.code.find(pattern!(r"(?i)(task|celery)_queues\b")).map(|list| list.file.path.clone());
+    if queues.names.len() > 1 && queues.configuration.is_none() {
+        command = format!("{command} --queues {}", queues.names.join(","));
     }
 
-    BackgroundProgram::new(BackgroundRole::Worker, command, r"celery\b.*[ \x22]worker\b", place)
+    BackgroundProgram { queues, ..BackgroundProgram::worker(command, place) }
 }
 
-fn celery_beat(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
+fn celery_beat(survey: &Survey<'_>, application: &Match<'_>, place: &str, draft: &Draft) -> BackgroundProgram {
     let uses_database = survey.code.find(pattern!(r#"['"]django_celery_beat['"]"#)).is_some();
     let names_scheduler = survey.code.find(pattern!(r"(?i)beat_scheduler\b")).is_some();
+    let forgets_last_runs = !uses_database && !names_scheduler;
+    // Nothing can be added to an image.
+    let gets_own_scheduler = forgets_last_runs && !draft.is_image();
+
     let option = if uses_database && !names_scheduler {
         "--scheduler django_celery_beat.schedulers:DatabaseScheduler"
+    } else if gets_own_scheduler {
+        "--scheduler paasmaker_beat:Scheduler"
     } else {
         // In the application's directory, this file would look like data that must be kept.
         "--schedule /tmp/celerybeat-schedule"
     };
 
-    let command = format!("{celery} beat --loglevel INFO {option}");
-    BackgroundProgram::new(BackgroundRole::Scheduler, command, r"celery\b.*[ \x22](beat|--beat|-B)\b", place)
+    // Celery searches the working directory for the application, but not for the scheduler.
+    let directory = PythonModule::new(survey, &application.file.path).directory;
+    let environment = if gets_own_scheduler && directory.is_none() { "env PYTHONPATH=.:$PYTHONPATH " } else { "" };
+    let celery = celery_command(survey, application);
+    let command = format!("{environment}{celery} beat --loglevel INFO {option}");
+    let mut beat =
+        BackgroundProgram::new(BackgroundRole::Scheduler, command, r"celery\b.*[ \x22](beat|--beat|-B)\b", place);
+    if gets_own_scheduler {
+        let path = quoted(&format!("{}/paasmaker_beat.py", directory.as_deref().unwrap_or(".")));
+        beat.build = Some(format!("cat > {path} <<'END'\n{}END", include_str!("beat.py")));
+    }
+
+    let interval = pattern!(r#"(?:['"]schedule['"]: *|add_periodic_task\(\s*)(?:\d|[\w.]*timedelta\()"#);
+    if forgets_last_runs && let Some(interval) = survey.code.find(interval) {
+        beat.warning_without_build = Some(format!(
+            "{}: each deployment restarts the intervals of Celery Beat, so a task with a long interval may never run: \
+             use `crontab` for it, or the scheduler of `celery-redbeat`",
+            interval.place()
+        ));
+    }
+    beat
 }
 
 /// Celery prefers the variables `CELERY_BROKER_URL` and `CELERY_RESULT_BACKEND` to the project's settings.
@@ -140,7 +173,7 @@ fn celery_broker(survey: &Survey<'_>, variables: &Variables) -> Broker {
     Broker::Redis(names)
 }
 
-pub(super) fn rq(survey: &Survey<'_>) -> Option<Work> {
+pub(super) fn rq(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Option<Work> {
     django_rq(survey).or_else(|| plain_rq(survey))
 }
 
@@ -156,7 +189,8 @@ fn django_rq(survey: &Survey<'_>) -> Option<Work> {
     let command = format!("python {} rqworker --with-scheduler {}", quoted(manage), queues.join(" "));
 
     let place = setting.place();
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, command.trim_end(), r"\brqworker", &place);
+    let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
+    worker.queues = QueueNames::new(queues.iter().copied());
     worker.doubt_if(queues.is_empty(), "the names of its queues are computed");
     worker.doubt_if(
         pattern!(r#"['"](HOST|URL)['"] *: *['"]"#).is_match(value),
@@ -181,7 +215,10 @@ fn plain_rq(survey: &Survey<'_>) -> Option<Work> {
         }
     };
 
-    let mut worker = BackgroundProgram::new(BackgroundRole::Worker, command.trim_end(), r"\brq ?worker\b", &place);
+    let mut worker = BackgroundProgram::worker(command.trim_end(), &place);
+    if own_program.is_none() {
+        worker.queues = QueueNames::new(names.iter().flatten().copied());
+    }
     worker.doubt_if(own_program.is_none() && names.contains(&None), "the names of its queues are computed");
     worker.doubt_if(survey.code.find(pattern!(r"\.enqueue\w*\(|\.delay\(")).is_none(), "no task was found");
     Some(Work { place, broker: Broker::Redis(Vec::new()), programs: vec![worker] })
