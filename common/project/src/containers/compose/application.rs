@@ -8,7 +8,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use common::application::image::Capability;
 use common::application::image::interpolation::names;
 
 use super::document::Document;
@@ -70,8 +69,7 @@ impl<'a> Translation<'a> {
             service.environment = environment::declared(service, &scope);
         }
 
-        let is_shared =
-            !source.supports(Capability::Compose) || source.running_types().any(|running| running.shares_variables);
+        let is_shared = source.running_types().any(|running| running.shares_variables);
         let mut template = Template::default();
         if !is_shared {
             template = templates::read(file, source, &mut document.services, &mut scope)?;

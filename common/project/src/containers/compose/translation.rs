@@ -18,7 +18,7 @@ pub(super) struct Translation<'a> {
     pub(super) document: Document,
     pub(super) scope: Scope,
     pub(super) template: Template,
-    /// True if all types share the application's variables, because an earlier `pm` deployed it, or the cluster is old.
+    /// True if all types share the application's variables, because an earlier `pm` deployed it.
     pub(super) shares_variables: bool,
     /// The services that do not become types.
     pub(super) left_out: Vec<String>,
