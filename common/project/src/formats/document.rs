@@ -19,6 +19,9 @@ const FILE_MAX_BYTES: usize = 512 * 1024;
 /// The most characters of a key that are kept: more than any valid name has.
 const KEY_MAX: usize = 512;
 
+/// The paths of the texts that identify an item of a list, best first. The empty path is the item's own text.
+const ENTRY_NAMES: [&str; 7] = ["", "name", "key", "fromGroup", "path", "destination", "internal_port"];
+
 /// Gives the place of an offset in a file.
 type Locate<'a> = &'a dyn Fn(usize) -> String;
 
@@ -36,10 +39,18 @@ pub(crate) struct Declaration {
     /// The file and the line, as in `fly.toml:3`.
     pub(crate) place: String,
     pub(crate) children: Vec<Self>,
-    /// True for an item of a list in JSON.
+    /// True for an item of a list.
     pub(crate) is_item: bool,
     scalar: Option<String>,
     is_used: Cell<bool>,
+}
+
+/// A value that no reader has used.
+pub(crate) struct UnusedValue<'a> {
+    pub(crate) place: &'a str,
+    pub(crate) path: String,
+    /// The name of the item, if `path` is a list whose other items may have been used.
+    pub(crate) entry: Option<&'a str>,
 }
 
 impl Declaration {
@@ -95,6 +106,7 @@ impl Declaration {
             DeValue::Array(items) if !items.is_empty() => {
                 for item in items {
                     self.add_toml(key, item.span().end, item.get_ref(), place);
+                    self.mark_item(key);
                 }
                 return;
             }
@@ -121,9 +133,7 @@ impl Declaration {
             Value::Array(items) => {
                 for item in items {
                     self.add_json(key, line, item, file);
-                    if let Some(child) = self.children.last_mut() {
-                        child.is_item |= child.key == key;
-                    }
+                    self.mark_item(key);
                 }
                 return;
             }
@@ -145,6 +155,7 @@ impl Declaration {
     fn add_yaml(&mut self, key: &str, line: u32, node: &Node, file: &str) {
         for item in node.items() {
             self.add_yaml(key, item.position.line, item, file);
+            self.mark_item(key);
         }
         if node.items().is_empty() && !node.is_null() {
             let mut child = Self::new(key, format!("{file}:{line}"), node.text());
@@ -152,6 +163,13 @@ impl Declaration {
                 child.add_yaml(&entry.key, entry.position.line, &entry.value, file);
             }
             self.children.push(child);
+        }
+    }
+
+    /// Marks the child that was just added for an item of the list `key`.
+    fn mark_item(&mut self, key: &str) {
+        if let Some(child) = self.children.last_mut() {
+            child.is_item |= child.key == key;
         }
     }
 
@@ -193,20 +211,31 @@ impl Declaration {
         }
     }
 
-    /// The places and paths of the unused values. A table of which nothing was used is named as a whole.
-    pub(crate) fn unused(&self, prefix: &str) -> Vec<(&str, String)> {
+    /// The unused values. A table or a list of which nothing was used is named as a whole.
+    pub(crate) fn unused(&self, prefix: &str) -> Vec<UnusedValue<'_>> {
+        let is_used = |declaration: &Self| declaration.is_used.get();
+        let used_keys: BTreeSet<&str> =
+            self.children.iter().filter(|child| child.has(is_used)).map(|child| child.key.as_str()).collect();
+
         let mut unused = Vec::new();
         for child in self.children.iter().filter(|child| !child.is_used.get()) {
             let path = format!("{prefix}{:.80}", child.key);
-            if child.has(|inner| inner.is_used.get()) {
+            if child.has(is_used) {
                 unused.extend(child.unused(&format!("{path}.")));
             } else if child.has(|inner| inner.scalar.is_some()) {
-                unused.push((child.place.as_str(), path));
+                let entry = used_keys.contains(child.key.as_str()).then(|| child.entry_name());
+                unused.push(UnusedValue { place: &child.place, path, entry });
             }
         }
 
-        unused.dedup_by(|next, previous| next.1 == previous.1);
+        unused.dedup_by(|next, previous| next.path == previous.path && next.entry == previous.entry);
         unused
+    }
+
+    /// The text by which a user recognizes an item of a list, or else the item's first key.
+    fn entry_name(&self) -> &str {
+        let name = ENTRY_NAMES.iter().find_map(|path| self.get(path)?.scalar.as_deref());
+        name.or_else(|| Some(self.children.first()?.key.as_str())).unwrap_or_default()
     }
 
     fn has(&self, test: fn(&Self) -> bool) -> bool {

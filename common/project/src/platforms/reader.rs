@@ -1,7 +1,7 @@
 //! Adds a file of another platform to a draft, and names the keys that are not carried over.
 
 use crate::draft::Draft;
-use crate::formats::document::Declaration;
+use crate::formats::document::{Declaration, UnusedValue};
 use crate::source::Source;
 
 /// The most unused keys of a file that the plan names. More would hide its other lines.
@@ -20,14 +20,15 @@ pub(super) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut D
     read(source, &root, draft);
 
     let unused = root.unused("");
-    for (place, path) in unused.iter().take(NAMED_MAX) {
+    for UnusedValue { place, path, entry } in unused.iter().take(NAMED_MAX) {
         let advice = match path.rsplit('.').next().unwrap_or_default() {
             "scripts" => ": run them with `pm run APP -- COMMAND`",
             "healthchecks" | "checks" => ": write `health: {path: …}` in the manifest",
             "mounts" => ": keep a directory of the application with `pm keep APP PATH`",
             _ => "",
         };
-        draft.notice(format!("{place}: `{path}` is not carried over{advice}"));
+        let entry = entry.map(|name| format!("the entry `{name:.80}` of ")).unwrap_or_default();
+        draft.notice(format!("{place}: {entry}`{path}` is not carried over{advice}"));
     }
     let more = unused.len().saturating_sub(NAMED_MAX);
     if more > 0 {

@@ -55,13 +55,24 @@ fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 
     let mut used_names = BTreeSet::new();
     let mut crons = Vec::new();
-    for entry in root.all("crons").into_iter().take(CRONS_MAX) {
-        let path = entry.read("path", |path| pattern!(r"^/[\w./?=&%:,+~-]{0,500}$").is_match(path).then_some(path));
-        let schedule = entry.read("schedule", |text| Schedule::parse(text).is_ok().then_some(text));
-        let (Some(path), Some(schedule)) = (path, schedule) else {
-            draft.warn(format!("{}: a cron is left out, because its `path` or `schedule` is not valid", entry.place));
+    for (entry, number) in root.all("crons").into_iter().zip(1_usize..) {
+        let path = entry.text("path").unwrap_or_default();
+        let schedule = entry.text("schedule").unwrap_or_default();
+        let is_valid = pattern!(r"^/[\w./?=&%:,+~-]{0,500}$").is_match(path) && Schedule::parse(schedule).is_ok();
+        if !is_valid {
+            draft.notice(format!(
+                "{FILE}: cron {number} (`{path:.80}` at `{schedule:.80}`) is left out, because its `path` or \
+                 `schedule` is not valid"
+            ));
             continue;
-        };
+        }
+        if crons.len() == CRONS_MAX {
+            draft.notice(format!(
+                "{FILE}: the cron for {path} at `{schedule:.80}` is left out, because only {CRONS_MAX} crons are \
+                 carried over: add it with `pm cron add APP`"
+            ));
+            continue;
+        }
 
         let action = if has_secret {
             CronAction::Program(format!("{REQUEST_WITH_SECRET} {}", quoted(path)))
@@ -71,6 +82,11 @@ fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         let name = cron::unique_name(&cron::short_name(path), &mut used_names);
         draft.explain(FILE, format!("the cron `{name}` requests {path} at `{schedule}`"));
         crons.push(Cron { keys: [("name", name.into())].into(), ..Cron::new(schedule, action, FILE) });
+    }
+
+    let declared_count = root.all("crons").len();
+    if crons.len() < declared_count {
+        draft.warn(format!("{FILE}: only {} of its {declared_count} crons will run", crons.len()));
     }
 
     if let Some(web) = draft.processes.iter_mut().find(|process| is_server(process))

@@ -49,9 +49,13 @@ fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     draft.env.extend(variables);
 
     add_roles(source, root, draft);
-    for volume in root.all("volumes") {
-        if let Some(path) = volume.read("", data_directory) {
-            add_volume(source, path, &volume.place, draft);
+    for (entry, volume) in root.texts("volumes") {
+        match data_directory(volume) {
+            Some(path) => add_volume(source, path, &entry.place, draft),
+            None => draft.notice(format!(
+                "{}: the volume `{volume:.80}` is left out, because it is not a writable directory with a source",
+                entry.place
+            )),
         }
     }
 }
@@ -61,14 +65,21 @@ fn read_variables(source: &Source<'_>, parent: &Declaration, draft: &mut Draft) 
     // These lead to Kamal's accessories, which the cluster's services replace.
     let is_for_database = |name: &str| pattern!(r"DATABASE|^DB_|POSTGRES|MYSQL|REDIS").is_match(name);
 
-    for entry in parent.all("env.secret") {
-        let name = entry.read("", |text| text.split(':').next().filter(|name| !is_for_database(name)));
-        let Some(name) = name.filter(|name| variable_name(name).is_ok()) else {
+    for (entry, secret) in parent.texts("env.secret") {
+        let place = &entry.place;
+        let name = secret.split(':').next().unwrap_or_default();
+        if source.existing.variables.contains_key(name) {
             continue;
-        };
-        let is_set = source.existing.variables.contains_key(name);
-        if !is_set {
-            draft.warn(format!("{}: Kamal passes the secret {name}: set it with `pm env set APP {name}`", entry.place));
+        }
+
+        if variable_name(name).is_err() {
+            draft.notice(format!("{place}: the secret `{secret:.80}` is left out, because that is not a valid name"));
+        } else if is_for_database(name) {
+            draft.notice(format!(
+                "{place}: the secret {name} is left out, because the cluster's databases set their own variables"
+            ));
+        } else {
+            draft.warn(format!("{place}: Kamal passes the secret {name}: set it with `pm env set APP {name}`"));
         }
     }
 

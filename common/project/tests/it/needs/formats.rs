@@ -1,0 +1,55 @@
+//! The overlays of other platforms' files, the entries that are left out, and the defaults of formats.
+
+use project::{Approach, ExistingApplication};
+
+use super::{Files, assert_has, check};
+use crate::projects::detect_with;
+
+const NODE: (&str, &str) = ("package.json", r#"{"scripts": {"start": "node server.js"}}"#);
+
+fn manifest_or_refusal(files: &Files<'_>, approach: Approach) -> String {
+    match detect_with(files, &[], approach, &ExistingApplication::default()) {
+        Ok(project) => format!("{}\n{}", project.manifest, project.notices().join("\n")),
+        Err(refusal) => format!("refused: {refusal}"),
+    }
+}
+
+/// G13
+#[test]
+fn volumes_and_secrets_of_kamal_that_are_left_out_are_named() {
+    let kamal = "service: shop
+env: {secret: [STRIPE_KEY, DB_PASSWORD]}
+volumes: ['files:/rails/files', '/etc/ssl:/etc/ssl:ro', './a.conf:/etc/a.conf']
+";
+
+    check(
+        &[NODE, ("config/deploy.yml", kamal)],
+        &["secret DB_PASSWORD is left out", "`/etc/ssl:/etc/ssl:ro`", "`./a.conf:/etc/a.conf`", "!not carried over"],
+    );
+}
+
+/// G13
+#[test]
+fn crons_of_vercel_that_are_left_out_are_named() {
+    let crons = (0..52).map(|number| format!(r#"{{"path": "/job{number}", "schedule": "0 8 * * *"}}"#));
+    let file = format!(r#"{{"crons": [{{"path": "/odd", "schedule": "x"}}, {}]}}"#, Vec::from_iter(crons).join(","));
+
+    check(
+        &[NODE, ("vercel.json", &file)],
+        &["only 50 of its 53", "`/odd` at `x`", "cron for /job50", "cron for /job51", "!not carried over"],
+    );
+}
+
+#[test]
+fn unused_entry_does_not_make_its_whole_list_look_unused() {
+    let render = "services:
+  - {type: web, name: shop, startCommand: npm start, envVars: [{fromGroup: shared}]}
+envVarGroups:
+  - {name: shared, envVars: [{key: A, value: b}]}
+";
+    let fly = "[[services]]\ninternal_port = 3000\n[[services]]\ninternal_port = 9090\n";
+    let render = render.replace("shared}]", "shared}, {fromGroup: elsewhere}]");
+
+    check(&[NODE, ("render.yaml", &render)], &["the entry `elsewhere` of `services.envVars` is not carried over"]);
+    check(&[NODE, ("fly.toml", fly)], &["the entry `9090` of `services` is not carried over"]);
+}
