@@ -102,7 +102,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
         }
     }
 
-    vercel::add(source, &mut draft);
+    vercel::add(source, &mut draft)?;
     cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);

@@ -2,7 +2,7 @@
 
 use crate::draft::Draft;
 use crate::formats::document::{Declaration, UnusedValue};
-use crate::source::Source;
+use crate::source::{DetectionError, Source};
 
 /// The most unused keys of a file that the plan names. More would hide its other lines.
 const NAMED_MAX: usize = 50;
@@ -34,4 +34,11 @@ pub(super) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut D
     if more > 0 {
         draft.notice(format!("{file}: {more} more keys are not carried over"));
     }
+}
+
+/// The error that stops a deployment because of a fault in `file`.
+pub(super) fn refusal(file: &str, fault: &DetectionError) -> DetectionError {
+    DetectionError(format!(
+        "{fault}. Correct the file, or rename it to {file}.off to continue without what it declares"
+    ))
 }

@@ -12,7 +12,7 @@ use crate::draft::{Draft, Process, Program};
 use crate::evidence::frameworks::URL;
 use crate::formats::document::Declaration;
 use crate::platforms::reader;
-use crate::source::Source;
+use crate::source::{DetectionError, Source};
 
 pub(crate) const FILE: &str = "vercel.json";
 /// The variable from which [`REQUEST_WITH_SECRET`] takes the application's URL.
@@ -33,11 +33,20 @@ pub(crate) fn has_crons(source: &Source<'_>) -> bool {
 }
 
 /// Adds the crons, once the processes and the secrets are known. The plan names the file's other keys.
-pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
+///
+/// # Errors
+/// If the file is broken, because it may have crons.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<(), DetectionError> {
     // The services of a whole compose file run as that file declares them.
-    if has_crons(source) && !draft.is_whole_compose {
+    if !source.has(FILE) || draft.is_whole_compose {
+        return Ok(());
+    }
+
+    let root = Declaration::open(source, FILE).map_err(|fault| reader::refusal(FILE, &fault))?;
+    if root.get("crons").is_some() {
         reader::apply(source, FILE, add_crons, draft);
     }
+    Ok(())
 }
 
 fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {

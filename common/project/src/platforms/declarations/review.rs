@@ -5,7 +5,7 @@ use super::{PLATFORMS, nixpacks, render};
 use crate::draft::Draft;
 use crate::evidence::netlify::NETLIFY;
 use crate::formats::document::Declaration;
-use crate::platforms::app_json;
+use crate::platforms::{app_json, reader};
 use crate::source::{DetectionError, Source};
 
 /// The successor of Railway's files, which is a program.
@@ -32,11 +32,7 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, DetectionError>
         match root {
             _ if !is_used(file) => unread_files.push(file),
             Ok(_) => {}
-            Err(fault) => {
-                return Err(DetectionError(format!(
-                    "{fault}. Correct the file, or rename it to {file}.off to continue without what it declares"
-                )));
-            }
+            Err(fault) => return Err(reader::refusal(file, &fault)),
         }
     }
     if source.has_anywhere(RAILWAY_CODE) {

@@ -53,3 +53,13 @@ envVarGroups:
     check(&[NODE, ("render.yaml", &render)], &["the entry `elsewhere` of `services.envVars` is not carried over"]);
     check(&[NODE, ("fly.toml", fly)], &["the entry `9090` of `services` is not carried over"]);
 }
+
+/// G13
+#[test]
+fn trailing_comma_in_the_file_of_vercel_stops_the_deployment() {
+    let file = "{\n\"crons\": [{\"path\": \"/a\", \"schedule\": \"0 8 * * *\"},]\n}";
+
+    let result = manifest_or_refusal(&[NODE, ("vercel.json", file)], Approach::Best);
+
+    assert_has(&result, &["refused: vercel.json is not valid JSON", "line 2", "vercel.json.off"]);
+}
