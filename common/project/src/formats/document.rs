@@ -4,8 +4,9 @@
 //! its text does. So `unused` also has the values of the wrong type, and the values that a reader has rejected.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
+use std::rc::Rc;
 
 use common::manifest::parse_foreign;
 use common::manifest::tree::Node;
@@ -56,10 +57,7 @@ pub(crate) struct UnusedValue<'a> {
 impl Declaration {
     /// Reads a file in the format of its extension. The error begins with the place of the fault.
     pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, DetectionError> {
-        let text = source.text(file).ok_or_else(|| DetectionError(format!("{file} cannot be read")))?;
-        if text.len() > FILE_MAX_BYTES {
-            return Err(DetectionError(format!("{file} has over {FILE_MAX_BYTES} bytes")));
-        }
+        let text = limited_text(source, file)?;
 
         let mut top = Self::default();
         match file.rsplit('.').next() {
@@ -80,15 +78,42 @@ impl Declaration {
                 let words = lines.flat_map(|(line, number)| line.split('"').zip(repeat(number)));
                 top.add_json("", 1, &Value::Object(root), &JsonFile { name: file, words: words.collect() });
             }
-            _ => {
-                let (root, _) = parse_foreign(&text)
-                    .map_err(|fault| DetectionError(format!("{file}:{}: {}", fault.line, fault.message)))?;
-                top.add_yaml("", 1, &root, file);
-            }
+            _ => top.add_yaml("", 1, &*parse_yaml(&text, file)?, file),
         }
 
         let root = top.children.pop().filter(|root| root.scalar.is_none());
         root.ok_or_else(|| DetectionError(format!("{file} has no keys")))
+    }
+
+    /// Merges a YAML file over this one: tables are merged key by key, and any other value replaces the earlier value.
+    pub(crate) fn merge_yaml(&mut self, source: &Source<'_>, file: &str) -> Result<(), DetectionError> {
+        let text = limited_text(source, file)?;
+        let is_blank = |line: &str| line.is_empty() || line.starts_with('#') || line == "---";
+        if !text.lines().map(str::trim).all(is_blank) {
+            self.merge_table(&*parse_yaml(&text, file)?, file);
+        }
+        Ok(())
+    }
+
+    fn merge_table(&mut self, table: &Node, file: &str) {
+        let mut entries: BTreeMap<&str, _> = table.entries().iter().map(|entry| (entry.key.as_str(), entry)).collect();
+        self.children.retain_mut(|child| {
+            let Some(entry) = entries.get(child.key.as_str()) else {
+                return true;
+            };
+
+            let is_table = entry.value.scalar().is_none() && entry.value.items().is_empty();
+            let are_tables = is_table && !child.is_item && child.scalar.is_none();
+            if are_tables {
+                child.merge_table(&entry.value, file);
+                entries.remove(child.key.as_str());
+            }
+            are_tables
+        });
+
+        for entry in table.entries().iter().filter(|entry| entries.contains_key(entry.key.as_str())) {
+            self.add_yaml(&entry.key, entry.position.line, &entry.value, file);
+        }
     }
 
     fn new(key: &str, place: String, scalar: Option<&str>) -> Self {
@@ -241,4 +266,18 @@ impl Declaration {
     fn has(&self, test: fn(&Self) -> bool) -> bool {
         test(self) || self.children.iter().any(|child| child.has(test))
     }
+}
+
+fn limited_text(source: &Source<'_>, file: &str) -> Result<String, DetectionError> {
+    let text = source.text(file).ok_or_else(|| DetectionError(format!("{file} cannot be read")))?;
+    if text.len() > FILE_MAX_BYTES {
+        return Err(DetectionError(format!("{file} has over {FILE_MAX_BYTES} bytes")));
+    }
+    Ok(text)
+}
+
+fn parse_yaml(text: &str, file: &str) -> Result<Rc<Node>, DetectionError> {
+    let (root, _) =
+        parse_foreign(text).map_err(|fault| DetectionError(format!("{file}:{}: {}", fault.line, fault.message)))?;
+    Ok(root)
 }

@@ -18,7 +18,11 @@ pub(super) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut D
         return;
     };
     read(source, &root, draft);
+    name_unused(file, &root, draft);
+}
 
+/// Names the keys and the entries of a file that its reader has not used.
+pub(super) fn name_unused(file: &str, root: &Declaration, draft: &mut Draft) {
     let unused = root.unused("");
     for UnusedValue { place, path, entry } in unused.iter().take(NAMED_MAX) {
         let advice = match path.rsplit('.').next().unwrap_or_default() {

@@ -13,22 +13,53 @@ use crate::formats::document::Declaration;
 use crate::platforms::reader;
 use crate::source::Source;
 
-const FILE: &str = "config/deploy.yml";
+pub(super) const FILE: &str = "config/deploy.yml";
+/// The files of the destination for production, which `kamal deploy -d production` merges over [`FILE`].
+const PRODUCTION_FILES: [&str; 2] = ["config/deploy.production.yml", "config/deploy.prod.yml"];
 /// The directory of the code in the image that Rails generates.
 const RAILS_DIRECTORY: &str = "/rails";
 
-/// Adds the file, if the project has it for Kamal.
+/// True if the project has the file for Kamal, and not for another tool.
+pub(super) fn has_file(source: &Source<'_>) -> bool {
+    let names_service = |file| source.text(file).is_some_and(|text| pattern!(r"(?m)^service:").is_match(&text));
+    source.has(FILE) && [FILE].into_iter().chain(PRODUCTION_FILES).any(names_service)
+}
+
+/// Adds the file with its destination for production, if the project has it for Kamal.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    if !source.text(FILE).is_some_and(|text| pattern!(r"(?m)^service:").is_match(&text)) {
+    if !has_file(source) {
         return;
     }
+    draft.used_declarations.insert(FILE.to_owned());
 
     // Kamal runs the Ruby in the file first, so a working file need not be valid YAML.
     let read_file = |path: &str| (source.read)(path).map(|text| without_preparations(&text));
     let source = &Source { read: &read_file, ..*source };
-    match Declaration::open(source, FILE) {
-        Ok(_) => reader::apply(source, FILE, read, draft),
-        Err(fault) => draft.warn(format!("{fault}, so its roles, variables and volumes are left out")),
+    let mut root = match Declaration::open(source, FILE) {
+        Ok(root) => root,
+        Err(fault) => return draft.warn(format!("{fault}, so its roles, variables and volumes are left out")),
+    };
+
+    merge_production(source, &mut root, draft);
+    read(source, &root, draft);
+    reader::name_unused(FILE, &root, draft);
+}
+
+/// Merges the destination for production over the base file, and names the other destinations.
+fn merge_production(source: &Source<'_>, root: &mut Declaration, draft: &mut Draft) {
+    let production = PRODUCTION_FILES.into_iter().find(|file| source.has(file));
+    if let Some(file) = production {
+        match root.merge_yaml(source, file) {
+            Ok(()) => draft.explain(file, format!("it is merged over {FILE}")),
+            Err(fault) => {
+                draft.warn(format!("{fault}, so only {FILE} is used, whose values may not be for production"))
+            }
+        }
+    }
+
+    let destination = pattern!(r"^config/deploy\.[\w.-]+\.yml$");
+    for file in source.find(|path| destination.is_match(path) && Some(path) != production) {
+        draft.notice(format!("{file} is not read: of Kamal's destinations, only `production` or `prod` is used"));
     }
 }
 
@@ -39,7 +70,7 @@ fn without_preparations(text: &str) -> String {
 }
 
 fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
-    root.ignore("service image registry ssh aliases asset_path builder.arch proxy.ssl");
+    root.ignore("service image require_destination registry ssh aliases asset_path builder.arch proxy.ssl");
 
     let variables = read_variables(source, root, draft);
     if !variables.is_empty() {

@@ -1,7 +1,7 @@
 //! Compares a finished plan with the files of other platforms, however the project is built: stops at a broken file or
 //! a lost restriction of access, and names the files that were not read.
 
-use super::{PLATFORMS, nixpacks, render};
+use super::{PLATFORMS, kamal, nixpacks, render};
 use crate::draft::Draft;
 use crate::evidence::netlify::NETLIFY;
 use crate::formats::document::Declaration;
@@ -34,6 +34,9 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, DetectionError>
             Ok(_) => {}
             Err(fault) => return Err(reader::refusal(file, &fault)),
         }
+    }
+    if kamal::has_file(source) && !is_used(kamal::FILE) {
+        unread_files.push(kamal::FILE);
     }
     if source.has_anywhere(RAILWAY_CODE) {
         unread_files.push(RAILWAY_CODE);

@@ -63,3 +63,56 @@ fn trailing_comma_in_the_file_of_vercel_stops_the_deployment() {
 
     assert_has(&result, &["refused: vercel.json is not valid JSON", "line 2", "vercel.json.off"]);
 }
+
+const KAMAL_BASE: (&str, &str) = (
+    "config/deploy.yml",
+    "service: shop
+servers: [192.0.2.1]
+env:
+  clear: {SHOP_NAME: Corner, PAYMENT_MODE: test, SANDBOX: 'yes'}
+  secret: [TEST_KEY]
+volumes: ['samples:/rails/samples']
+",
+);
+
+/// Y6, G11
+#[test]
+fn destination_of_kamal_for_production_is_not_ignored() {
+    let production = "servers:
+  web: [192.0.2.1]
+  job: {hosts: [192.0.2.1], cmd: bin/jobs}
+env:
+  clear: {PAYMENT_MODE: live, SANDBOX: null}
+  secret: [PAYMENT_KEY]
+volumes: ['storage:/rails/storage']
+";
+    let staging = ("config/deploy.staging.yml", "env: {clear: {PAYMENT_MODE: staged}}\n");
+
+    check(
+        &[NODE, KAMAL_BASE, ("config/deploy.production.yml", production), staging],
+        &[
+            "PAYMENT_MODE: \"live\"",
+            "SHOP_NAME: \"Corner\"",
+            "bin/jobs",
+            "config/deploy.production.yml:6: Kamal passes the secret PAYMENT_KEY",
+            "data in `storage",
+            "config/deploy.staging.yml is not read",
+            "!TEST_KEY",
+            "!samples",
+            "!SANDBOX",
+        ],
+    );
+}
+
+#[test]
+fn empty_or_broken_destination_of_kamal_leaves_the_base_file() {
+    let destination = |text| [NODE, KAMAL_BASE, ("config/deploy.prod.yml", text)];
+
+    check(&destination("# Nothing differs.\n"), &["SHOP_NAME", "!so only"]);
+    check(&destination("env: [\n"), &["SHOP_NAME", "so only config/deploy.yml is used"]);
+}
+
+#[test]
+fn file_of_kamal_is_named_if_another_platform_takes_precedence() {
+    check(&[NODE, KAMAL_BASE, ("fly.toml", "app = 'shop'\n")], &["config/deploy.yml is not read"]);
+}
