@@ -9,6 +9,7 @@ use common::application::image::absolute_path;
 use common::pattern::{capture, pattern};
 
 use crate::formats::dockerfile::{Instruction, Variables, read, shell, variables};
+use crate::formats::document::Declaration;
 use crate::source::Source;
 
 pub(crate) const FILE: &str = "Dockerfile";
@@ -28,14 +29,24 @@ fn chosen_file(source: &Source<'_>) -> Option<String> {
 /// The Dockerfile that another platform's file names.
 pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
     let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
-    let files = ["fly.toml", "render.yaml", "railway.json", "railway.toml"];
-
-    files
-        .iter()
-        .filter_map(|file| source.text(file))
+    let first_named = |file| {
+        let text = source.text(file)?;
         // With another context, the Dockerfile belongs to a part of the project.
-        .filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text))
-        .find_map(|text| capture(key, &text).map(str::to_owned))
+        if pattern!(r"rootDir|dockerContext: *\S*\w").is_match(&text) {
+            return None;
+        }
+        capture(key, &text).map(str::to_owned)
+    };
+    let named_for_production = |file| {
+        let root = Declaration::open(source, file).ok()?;
+        let specific = root.text("environments.production.build.dockerfilePath");
+        let path = specific.or_else(|| root.text("build.dockerfilePath"))?;
+        Some(path.trim_start_matches("./").trim_start_matches('/').to_owned())
+    };
+
+    let named = ["fly.toml", "render.yaml"].into_iter().find_map(first_named);
+    named
+        .or_else(|| ["railway.json", "railway.toml"].into_iter().find_map(named_for_production))
         .filter(|path| source.has(path))
 }
 

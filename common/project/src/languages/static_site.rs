@@ -3,7 +3,7 @@
 use common::manifest::runtime;
 
 use crate::draft::{Draft, Language, Program};
-use crate::evidence::netlify::{NETLIFY, publish_dir};
+use crate::evidence::netlify::{NETLIFY, build_setting, publish_dir};
 use crate::formats::toml::toml_text;
 use crate::languages::version::{declared, toolchain};
 use crate::languages::{build_caches, node};
@@ -77,7 +77,7 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         && let Some(root) = publish_dir(source)
     {
         if let Some(text) = &netlify
-            && let Some(command) = toml_text(text, &["build", "command"])
+            && let Some(command) = build_setting(text, "command")
             && draft.prepare.iter().all(|step| step.text != command)
         {
             draft.prepare(command, NETLIFY);

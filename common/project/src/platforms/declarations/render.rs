@@ -11,6 +11,7 @@ use crate::draft::cron::{Cron, CronAction, CronPlatform, ImportedCron};
 use crate::draft::database::Database;
 use crate::draft::programs::{image_of, program};
 use crate::draft::{Command, Draft, Keys, Process, Program, WEB, generate_secret, label};
+use crate::evidence::dockerfile::choice::has_word;
 use crate::evidence::frameworks::{SECRET_LENGTH, URL};
 use crate::formats::document::Declaration;
 use crate::source::Source;
@@ -25,7 +26,7 @@ struct Blueprint<'a> {
 }
 
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
-    root.ignore("projects.name projects.environments.name");
+    root.ignore("projects.name");
     let blueprint = Blueprint { source, root, image: image_of(draft) };
 
     let (caches, mut services): (Vec<_>, Vec<_>) = list(root, "services")
@@ -60,11 +61,22 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     }
 }
 
-/// The resources of a kind, at the top or in the first environment of each project.
+/// The resources of a kind, at the top or in the environment for production of each project.
 pub(super) fn list<'a>(root: &'a Declaration, kind: &str) -> Vec<&'a Declaration> {
-    let environments = root.all("projects").into_iter().filter_map(|project| project.get("environments"));
+    let environments = root.all("projects").into_iter().filter_map(production_environment);
     let parents = [root].into_iter().chain(environments);
     parents.flat_map(|parent| parent.all(kind)).filter(|resource| !resource.children.is_empty()).collect()
+}
+
+/// The environment of a project that is named after production, or else its first.
+fn production_environment(project: &Declaration) -> Option<&Declaration> {
+    let environments = project.all("environments");
+    let accept_production = |name| has_word(name, "prod production").then_some(());
+    let named = environments.iter().find(|environment| environment.read("name", accept_production).is_some());
+
+    let environment = *named.or_else(|| environments.first())?;
+    environment.ignore("name");
+    Some(environment)
 }
 
 /// The beginning of a web service's list of allowed addresses, unless it admits everyone.

@@ -1,6 +1,8 @@
 //! Compares a finished plan with the files of other platforms, however the project is built: stops at a broken file or
 //! a lost restriction of access, and names the files that were not read.
 
+use common::pattern::pattern;
+
 use super::{PLATFORMS, kamal, nixpacks, render};
 use crate::draft::Draft;
 use crate::evidence::netlify::NETLIFY;
@@ -42,11 +44,22 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, DetectionError>
         unread_files.push(RAILWAY_CODE);
     }
 
+    unread_files.extend(source.find(is_variant).map(String::as_str));
+
     let mut draft = planned?;
     for file in unread_files {
         draft.notice(format!("{file} is not read: `pm init` writes a manifest, where you can set the same"));
     }
     Ok(draft)
+}
+
+/// True for a platform's file for a certain environment, or in a format that no reader knows.
+fn is_variant(path: &str) -> bool {
+    let variant = pattern!(concat!(
+        r"^((fly|nixpacks)[.-][\w.-]+\.toml|render[.-][\w.-]+\.yaml|(railway|vercel)[.-][\w.-]+\.(json|toml)",
+        r"|Procfile\.(prod|production)|nixpacks\.json|vercel\.(ts|toml))$",
+    ));
+    variant.is_match(path)
 }
 
 /// The keys of Render and Netlify that keep visitors out.

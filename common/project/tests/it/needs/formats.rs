@@ -116,3 +116,33 @@ fn empty_or_broken_destination_of_kamal_leaves_the_base_file() {
 fn file_of_kamal_is_named_if_another_platform_takes_precedence() {
     check(&[NODE, KAMAL_BASE, ("fly.toml", "app = 'shop'\n")], &["config/deploy.yml is not read"]);
 }
+
+#[test]
+fn variants_of_the_files_of_platforms_are_named() {
+    let files = [NODE, ("fly.toml", "app = 'shop'\n"), ("fly.production.toml", ""), ("vercel.ts", "")];
+
+    check(&files, &["fly.production.toml is not read", "vercel.ts is not read"]);
+}
+
+#[test]
+fn settings_for_production_win_in_the_files_of_render_netlify_and_railway() {
+    let render = "projects:
+  - name: shop
+    environments:
+      - {name: staging, services: [{type: web, name: a, startCommand: node staged.js}]}
+      - {name: production, services: [{type: web, name: b, startCommand: node live.js}]}
+";
+    let netlify = "[build]\npublish = 'out'\ncommand = 'make draft'\n[context.production]\ncommand = 'make live'\n";
+    let railway = r#"{"build": {"dockerfilePath": "a.Dockerfile"},
+        "environments": {"production": {"build": {"dockerfilePath": "b.Dockerfile"}}}}"#;
+    let image = "FROM scratch\nCMD [\"/serve\"]\n";
+
+    let built = manifest_or_refusal(
+        &[("railway.json", railway), ("a.Dockerfile", image), ("b.Dockerfile", image)],
+        Approach::Best,
+    );
+
+    check(&[NODE, ("render.yaml", render)], &["live.js", "!staged.js", "entry `staging` of `projects.environments`"]);
+    check(&[("netlify.toml", netlify)], &["make live", "!make draft"]);
+    assert_has(&built, &[r#""dockerfile":"b.Dockerfile""#]);
+}
