@@ -1,5 +1,6 @@
 //! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
 
+mod poetry;
 pub(crate) mod server;
 mod wheels;
 
@@ -32,7 +33,7 @@ const INSTALL_COMMANDS: [(&str, &str); 6] = [
          /tmp/pipenv/bin/pipenv sync",
     ),
     (
-        "poetry.lock",
+        poetry::LOCK_FILE,
         "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv \
          /tmp/poetry/bin/poetry install --only main --no-root",
     ),
@@ -80,6 +81,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             commands = format!("{commands} && .venv/bin/pip install {server_package}");
         }
         draft.prepare(cached_install(source, file, &commands), file);
+        if *file == poetry::LOCK_FILE {
+            poetry::add_own_commands(source, draft);
+        }
 
         // Some server configurations refer to this variable.
         draft.set("VIRTUAL_ENV", "/app/.venv");

@@ -146,3 +146,16 @@ fn settings_for_production_win_in_the_files_of_render_netlify_and_railway() {
     check(&[("netlify.toml", netlify)], &["make live", "!make draft"]);
     assert_has(&built, &[r#""dockerfile":"b.Dockerfile""#]);
 }
+
+#[test]
+fn poetry_project_does_not_lack_its_own_commands() {
+    let scripts = "[tool.poetry.scripts]\nshop-admin = 'shop:main'\n";
+    let with_backend = format!("{scripts}[build-system]\nbuild-backend = 'poetry.core.masonry.api'\n");
+    let without_package = format!("[tool.poetry]\npackage-mode = false\n{with_backend}");
+    let project = |text| [("poetry.lock", ""), ("pyproject.toml", text), ("Procfile", "web: shop-admin serve\n")];
+
+    check(&project(&with_backend), &["cached .venv poetry.lock", "--no-deps --editable . || echo"]);
+    check(&project(scripts), &["cached .venv poetry.lock", "--only-root || echo"]);
+    check(&project(&without_package), &["!own commands"]);
+    check(&project("[tool.poetry]\nname = 'shop'\n"), &["!own commands"]);
+}
