@@ -114,6 +114,12 @@ pub(crate) fn for_build(
     if let Some(instance_type) = instance_type {
         environment.insert("PM_INSTANCE_TYPE".to_owned(), instance_type.to_string());
     }
+
+    // Poetry downloads with Requests, which ignores `SSL_CERT_FILE`. Instances do not get this variable, because it
+    // would override the authorities that their code chooses for a session.
+    if let Some(ca_bundle) = paths.ca_bundle {
+        environment.entry("REQUESTS_CA_BUNDLE".to_owned()).or_insert_with(|| ca_bundle.to_owned());
+    }
     environment
 }
 
@@ -265,6 +271,17 @@ mod tests {
         assert_eq!(metadata["node"]["disk"], "ssd");
         assert_eq!(metadata["workspace"], serde_json::json!({}));
         assert_eq!(metadata["application"]["version_id"], 7);
+    }
+
+    #[test]
+    fn poetry_trusts_the_authorities_of_the_machine_in_a_build() {
+        let paths = ProcessPaths { ca_bundle: Some("/etc/ssl/ca-bundle.pem"), ..directory() };
+
+        let build = for_build(&samples::build(3), None, &BTreeMap::new(), &paths);
+        let instance = for_instance(&samples::instance(1), None, &BTreeMap::new(), &paths);
+
+        assert_eq!(build["REQUESTS_CA_BUNDLE"], "/etc/ssl/ca-bundle.pem");
+        assert!(!instance.contains_key("REQUESTS_CA_BUNDLE"));
     }
 
     #[test]

@@ -27,7 +27,8 @@ use crate::process::shim::ProcessRecord;
 use crate::sandbox::{FileMount, ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
-const NODE_VARIABLES: [&str; 5] = ["HOME", "LANG", "TMPDIR", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
+const NODE_VARIABLES: [&str; 6] =
+    ["HOME", "LANG", "TMPDIR", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"];
 
 /// The arguments, working directory and stop signal of an image.
 #[derive(Debug)]
