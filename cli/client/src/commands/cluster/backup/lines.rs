@@ -37,7 +37,14 @@ impl RestoreLines {
         };
 
         let text = common::text::decode(bytes).map_err(|error| refuse(error.to_string()))?;
-        let parsed = dotenv::parse(&without_notes(&text)).map_err(|error| refuse(error.to_string()))?;
+        let text = without_notes(&text);
+        if text.lines().any(is_cut_passphrase) {
+            let reason = "`PASSPHRASE` has a space before a `#`, which begins a comment".to_owned();
+            return Err(CommandError::new(code::FILE, action, reason)
+                .next("put the passphrase in quotes, or leave it empty to be asked for it"));
+        }
+
+        let parsed = dotenv::parse(&text).map_err(|error| refuse(error.to_string()))?;
         let values: BTreeMap<String, String> =
             parsed.variables.into_iter().map(|(name, value)| (name.as_str().to_ascii_uppercase(), value)).collect();
 
@@ -74,6 +81,18 @@ impl RestoreLines {
     }
 }
 
+/// True for a line with an unquoted passphrase whose end would be taken for a comment.
+fn is_cut_passphrase(line: &str) -> bool {
+    let Some((name, value)) = line.split_once('=') else {
+        return false;
+    };
+    let is_passphrase = name.trim().trim_start_matches("export ").eq_ignore_ascii_case("PASSPHRASE");
+
+    let value = value.trim_start();
+    let is_unquoted = !value.starts_with(['\'', '"', '`', '#']);
+    is_passphrase && is_unquoted && (value.contains(" #") || value.contains("\t#"))
+}
+
 /// The lines without the rest of the command's output, which may be JSON, and without the notes that people add.
 fn without_notes(text: &str) -> String {
     if let Ok(output) = serde_json::from_str::<serde_json::Value>(text) {
@@ -96,6 +115,22 @@ fn without_notes(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// G13
+    #[test]
+    fn pasted_passphrase_is_not_silently_cut_at_a_hash() {
+        let parse = |passphrase: &str| {
+            let text = format!("BUCKET=s3://one\nACCESS_KEY=me\nSECRET_KEY=a\nCLUSTER=c1\nPASSPHRASE={passphrase}\n");
+            RestoreLines::parse(text.as_bytes(), "read")
+        };
+
+        let error = parse("our #1 phrase").unwrap_err();
+
+        assert!(error.reason.contains("begins a comment"), "{}", error.reason);
+        assert_eq!(parse("'our #1 phrase' # note").unwrap().passphrase.unwrap().reveal(), "our #1 phrase");
+        assert_eq!(parse("our#1 phrase").unwrap().passphrase.unwrap().reveal(), "our#1 phrase");
+        assert!(parse(" # in the safe").unwrap().passphrase.is_none());
+    }
 
     #[test]
     fn lines_are_read_as_people_save_them() {
