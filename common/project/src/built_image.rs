@@ -145,6 +145,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
     draft.disks.extend(existing.volumes.iter().cloned());
 
     let working_directory = dockerfile::working_directory(source);
+    let compose_volumes = compose::data_volumes(&draft.name, source);
     for (path, reason) in kept_paths {
         let image_path = Path::new(working_directory.as_deref().unwrap_or("/")).join(path.path());
         // A database of its own is suggested by each deployment.
@@ -154,6 +155,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
         let is_running = running_paths.iter().any(|running_path| running_path.path() == image_path);
         // A translation keeps declared disks under other names.
         if draft.platform_file.is_some_and(|file| reason.starts_with(file))
+            || compose_volumes.iter().any(|volume| volume.reason == *reason)
             || draft.disks.iter().any(|disk| image_path.starts_with(disk))
             || running_paths.iter().any(contains_path)
             || existing.has_replaced(&image_path)

@@ -196,6 +196,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
     } else {
         let is_built = add_containers(source, &mut draft);
         declarations::add(source, &mut draft);
+        declarations::add_compose_volumes(source, &mut draft);
         keep::add(source, &mut draft);
         is_built
     };

@@ -39,7 +39,7 @@ use crate::evidence::dockerfile::choice::has_word;
 use crate::source::Source;
 
 pub(crate) use application::draft;
-pub(crate) use data_directories::{add_volumes, is_below};
+pub(crate) use data_directories::{DataVolume, add_volumes, data_volumes, is_below};
 use file::ComposeFile;
 use public_env::Values;
 use service::Service;
@@ -49,9 +49,9 @@ pub(crate) const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-comp
 /// The variable with the database of Divio's applications.
 const DIVIO_URL: &str = "DEFAULT_DATABASE_DSN";
 
-/// Keys that have no meaning here, or whose effect is automatic.
+/// Keys that have no meaning here, whose effect is automatic, or that have their own notices.
 const IGNORED_KEYS: &str = "build command container_name depends_on environment expose extends hostname image init \
-    links networks platform ports profiles restart stdin_open tty working_dir";
+    links networks platform ports profiles restart stdin_open tty volumes working_dir";
 
 /// Adds the content of the file, if it exists. The command of a `Dockerfile` has already been added.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
@@ -62,6 +62,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     };
 
     let services = add_images(source, &file, draft);
+
+    let volumes = data_volumes(&draft.name, source);
 
     let web_index = draft.processes.iter().position(|process| process.name == WEB);
     let image_process = web_index.map(|index| draft.processes.remove(index));
@@ -97,6 +99,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
                 ));
             }
         }
+        for mount in file.mounts(service) {
+            let target = mount.target.trim_end_matches('/');
+            if volumes.iter().all(|volume| volume.path != target) {
+                draft.notice(format!("{reason}: the mount at `{target:.80}` of `{name}` is not carried over"));
+            }
+        }
         add_service(&file, service, image_process.as_ref(), draft);
     }
 
@@ -112,7 +120,8 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     };
     add_images(source, &file, draft);
 
-    let parts = if draft.is_image() { "databases and volumes" } else { "databases" };
+    let uses_volumes = draft.is_image() || !data_volumes(&draft.name, source).is_empty();
+    let parts = if uses_volumes { "databases and volumes" } else { "databases" };
     draft.notice(format!(
         "only the {parts} of {} are used: `pm deploy --compose` runs all of its services",
         file.name()

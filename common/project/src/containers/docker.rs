@@ -10,7 +10,7 @@ use common::manifest::runtime;
 
 use crate::draft::programs::with_exec;
 use crate::draft::{Draft, Language, Process, Program};
-use crate::evidence::dockerfile::{FILE, is_for_development, start_command};
+use crate::evidence::dockerfile::{FILE, is_for_development, start_command, working_directory};
 use crate::formats::dockerfile::{COPIED_MAX_BYTES, Instruction, Variables, parse_variables, read, shell, variables};
 use crate::languages::version::significant_part;
 use crate::source::Source;
@@ -112,6 +112,17 @@ pub(crate) fn is_portable(source: &Source<'_>) -> bool {
         && draft.is_translated
         && !draft.processes.iter().any(is_outside)
         && !is_for_development(source)
+}
+
+/// The directory of the project's files in the image; none if the file does not say.
+pub(crate) fn code_directory(source: &Source<'_>) -> Option<String> {
+    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let stage = instructions.rsplit(|instruction| instruction.name == "FROM").next().unwrap_or_default();
+    let root = Layout::of(stage, &mut Draft::default()).image_root;
+
+    // The layout knows neither variables nor earlier stages.
+    let is_known = root.len() > 1 && !root.contains('$');
+    if is_known { Some(root) } else { working_directory(source) }
 }
 
 /// The port of the last `EXPOSE`.

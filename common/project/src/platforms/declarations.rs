@@ -14,6 +14,8 @@ use common::application::image::absolute_path;
 use common::pattern::{capture, pattern};
 use serde_json::{Value, json};
 
+use crate::containers::compose::{self, DataVolume};
+use crate::containers::docker;
 use crate::draft::programs::image_of;
 use crate::draft::{Command, Draft};
 use crate::formats::document::Declaration;
@@ -120,6 +122,47 @@ fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
         "{reason}: the disk is in `{DISK_DIRECTORY}` of the application's directory, not in {path}: \
          variables follow it, but paths in the code do not"
     ));
+}
+
+/// Keeps the files of a compose file's volumes in a project that is not built as an image. As for an image, the disks of
+/// a platform's file take precedence.
+pub(crate) fn add_compose_volumes(source: &Source<'_>, draft: &mut Draft) {
+    let overriding_file = draft.platform_file.filter(|_| !draft.disks.is_empty());
+    let code_prefix = docker::code_directory(source).map(|directory| format!("{directory}/"));
+
+    for DataVolume { path, reason, variables } in compose::data_volumes(&draft.name, source) {
+        if draft.disks.contains(&path) {
+            continue;
+        }
+        if let Some(file) = overriding_file {
+            draft.notice(format!("{reason}: the volume at {path} is left out, because {file} declares the disks"));
+            continue;
+        }
+
+        for (name, value) in variables {
+            if !draft.has_variable(&name) {
+                draft.set(&name, value);
+            }
+        }
+        let process_values = draft.processes.iter().flat_map(|process| process.env.values());
+        let has_variable = draft.env.values().chain(process_values).any(|value| compose::is_below(value, &path));
+
+        let directory = match code_prefix.as_deref().and_then(|prefix| path.strip_prefix(prefix)) {
+            Some(inside) => inside.to_owned(),
+            None if has_variable => format!("{DISK_DIRECTORY}{path}"),
+            None => {
+                draft.warn(format!(
+                    "{reason}: the volume at {path} is left out, because it is outside of the project and no variable \
+                     names it: let the program write below its own directory, and run `pm keep APP PATH`"
+                ));
+                continue;
+            }
+        };
+        draft.explain(&reason, format!("the volume at {path} becomes `{directory}`"));
+        draft.keep(&format!("{directory}/"), &reason);
+        move_variables(&path, &directory, draft);
+        draft.disks.push(path);
+    }
 }
 
 /// Replaces the path of a disk with a directory of the package, in all variables.

@@ -1,4 +1,4 @@
-//! The directories that a compose file keeps for the project's own image, when only that image runs.
+//! The directories that a compose file keeps for the project's own image, when only that image or its translation runs.
 
 use std::path::Path;
 
@@ -8,36 +8,81 @@ use common::pattern::pattern;
 
 use super::file::ComposeFile;
 use super::mounts::MountEntry;
+use super::own_services::OwnServices;
 use super::product_of;
 use super::service::Service;
 use crate::draft::Draft;
 use crate::evidence::dockerfile;
 use crate::source::Source;
 
+/// A directory that a compose file keeps for the project's image.
+pub(crate) struct DataVolume {
+    /// The path in the container.
+    pub(crate) path: String,
+    /// The place of its service.
+    pub(crate) reason: String,
+    /// The service's variables that point into it.
+    pub(crate) variables: Vec<(String, String)>,
+}
+
 /// Adds the data directories of the service that runs the project's image, and the variables that point into them.
 pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
     let Some(Ok(file)) = ComposeFile::read_usual(&draft.name, source) else {
         return;
     };
-
-    let is_own = |service: &&Service| {
-        let is_built = service.is_built() && file.other_directory(service).is_none();
-        is_built || product_of(&file.image(service)).eq_ignore_ascii_case(&draft.name)
-    };
-    let Some(service) = file.services.iter().filter(is_own).min_by_key(|service| !service.has_ports()) else {
+    let Some(service) = own_service(&file, &draft.name) else {
         return;
     };
 
     for path in add_mounts(source, &file, service, draft) {
-        for (name, value) in service.pairs(&["environment"]) {
-            if let Some(value) = value
-                && !value.contains('$')
-                && is_below(&value, &path)
-            {
-                draft.env.entry(name).or_insert(value);
-            }
+        for (name, value) in variables_below(service, &path) {
+            draft.env.entry(name).or_insert(value);
         }
     }
+}
+
+/// The volumes that the plan for the project's image takes from a compose file; none without a Dockerfile. `name` is
+/// the name of the application.
+pub(crate) fn data_volumes(name: &str, source: &Source<'_>) -> Vec<DataVolume> {
+    if !source.has_anywhere(&dockerfile::built_file(source)) {
+        return Vec::new();
+    }
+    if let Some(services) = OwnServices::find(source, &mut Draft::new(name)) {
+        return services.data_volumes(source);
+    }
+
+    let Some(Ok(file)) = ComposeFile::read_usual(name, source) else {
+        return Vec::new();
+    };
+    own_service(&file, name).map(|service| volumes_of(source, &file, service)).unwrap_or_default()
+}
+
+/// The data directories of a service.
+pub(super) fn volumes_of(source: &Source<'_>, file: &ComposeFile, service: &Service) -> Vec<DataVolume> {
+    file.mounts(service)
+        .iter()
+        .filter_map(|mount| data_directory(source, mount))
+        .map(|path| DataVolume { variables: variables_below(service, &path), reason: service.cause.clone(), path })
+        .collect()
+}
+
+/// The service that runs the image of the application `name`.
+fn own_service<'a>(file: &'a ComposeFile, name: &str) -> Option<&'a Service> {
+    let is_own = |service: &&Service| {
+        let is_built = service.is_built() && file.other_directory(service).is_none();
+        is_built || product_of(&file.image(service)).eq_ignore_ascii_case(name)
+    };
+    file.services.iter().filter(is_own).min_by_key(|service| !service.has_ports())
+}
+
+/// The plain variables of a service that point into a directory.
+fn variables_below(service: &Service, directory: &str) -> Vec<(String, String)> {
+    service
+        .pairs(&["environment"])
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .filter(|(_, value)| !value.contains('$') && is_below(value, directory))
+        .collect()
 }
 
 /// Adds the data directories of a service, and returns them.

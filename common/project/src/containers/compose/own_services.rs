@@ -108,6 +108,17 @@ impl OwnServices {
         })
     }
 
+    /// The data directories of the project's own services that run.
+    pub(super) fn data_volumes(&self, source: &Source<'_>) -> Vec<data_directories::DataVolume> {
+        let enabled = self.file.enabled(self.own.first(), source, &mut Draft::default());
+        self.own
+            .iter()
+            .filter(|service| enabled.iter().any(|other| other.name == service.name))
+            .filter(|service| !has_word(&service.name, DEVELOPMENT))
+            .flat_map(|service| data_directories::volumes_of(source, &self.file, service))
+            .collect()
+    }
+
     /// Adds the databases, volumes, variables and processes. `image` has the parameters that all processes share.
     pub(crate) fn add(&self, source: &Source<'_>, image: &Keys, draft: &mut Draft) {
         let file = &self.file;

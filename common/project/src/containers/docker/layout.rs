@@ -12,7 +12,7 @@ const ALLOWED_ROOTS: [&str; 5] = ["/app", "/home/", "/srv/", "/opt/", "/code"];
 /// The directory of the package in the image and here, and the working directory for commands.
 #[derive(Debug)]
 pub(super) struct Layout {
-    image_root: String,
+    pub(super) image_root: String,
     pub(super) sandbox_root: String,
     /// The directory in the image.
     current: String,

@@ -159,3 +159,30 @@ fn poetry_project_does_not_lack_its_own_commands() {
     check(&project(&without_package), &["!own commands"]);
     check(&project("[tool.poetry]\nname = 'shop'\n"), &["!own commands"]);
 }
+
+#[test]
+fn translation_does_not_lose_the_volumes_of_the_compose_file() {
+    let dockerfile = "FROM node:22\nWORKDIR /src\nCOPY . .\nCMD [\"node\", \"server.js\"]\n";
+    let with_packages = dockerfile.replace("COPY", "RUN useradd shop\nVOLUME /cache\nCOPY");
+    let compose = "services:
+  web:
+    build: .
+    ports: ['80:3000']
+    environment: {INDEX_PATH: /data/index}
+    volumes: ['files:/src/attachments', 'data:/data', 'other:/srv/other', './a.conf:/etc/a.conf:ro']
+";
+    let project = |dockerfile| [NODE, ("Dockerfile", dockerfile), ("compose.yaml", compose)];
+    let expected = [
+        "data in `attachments/`",
+        "data in `disk/data/`",
+        "INDEX_PATH: \"/app/disk/data/index\"",
+        "the volume at /srv/other is left out",
+        "!`volumes` of",
+    ];
+
+    let image = manifest_or_refusal(&project(dockerfile), Approach::Dockerfile);
+
+    check(&project(dockerfile), &[&expected[..], &["the mount at `/etc/a.conf`"]].concat());
+    check(&project(&with_packages), &expected);
+    assert_has(&image, &["/src/attachments", "!disk/data"]);
+}
