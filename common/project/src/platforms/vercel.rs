@@ -1,29 +1,17 @@
-//! The crons of `vercel.json`, which request paths of the application.
+//! The crons of `vercel.json`, which request paths of the application. The cluster adds `CRON_SECRET` to each request.
 
 use std::collections::BTreeSet;
 
 use common::cron::Schedule;
-use common::launch::quoted;
-use common::manifest::runtime;
 use common::pattern::pattern;
 
-use crate::draft::cron::{self, Cron, CronAction, VERCEL_SECRET};
+use crate::draft::cron::{self, Cron, CronAction};
 use crate::draft::{Draft, Process, Program};
-use crate::evidence::frameworks::URL;
 use crate::formats::document::Declaration;
 use crate::platforms::reader;
 use crate::source::{DetectionError, Source};
 
 pub(crate) const FILE: &str = "vercel.json";
-/// The variable from which [`REQUEST_WITH_SECRET`] takes the application's URL.
-const URL_VARIABLE: &str = "PAASMAKER_CRON_URL";
-/// Requests the path in its argument with the header that Vercel sends. A cron with a `uri` cannot send that header.
-const REQUEST_WITH_SECRET: &str = concat!(
-    "node -e 'fetch(process.env.PAASMAKER_CRON_URL + process.argv[1], ",
-    r#"{headers: {authorization: "Bearer " + process.env.CRON_SECRET}})"#,
-    ".then(async response => { console.log(response.status, await response.text()); ",
-    "process.exit(response.ok && !response.redirected ? 0 : 1) })'",
-);
 /// The most crons that are carried over, which leaves room for those of other files in the type's list.
 const CRONS_MAX: usize = 50;
 
@@ -49,16 +37,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<(), Detectio
     Ok(())
 }
 
-fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
+fn add_crons(_source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     root.ignore("$schema version framework");
 
     let is_server = |process: &Process| !process.is_worker && !matches!(process.program, Program::Files(_));
-    let has_secret =
-        draft.needs.generated.contains_key(VERCEL_SECRET) || source.existing.variables.contains_key(VERCEL_SECRET);
-    let has_node =
-        draft.language.as_ref().map_or_else(|| source.has("package.json"), |language| language.plugin == runtime::NODE);
-    // The notice about unused keys names the crons in these cases.
-    if !draft.processes.iter().any(is_server) || (has_secret && !has_node) {
+    // The notice about unused keys names the crons in this case.
+    if !draft.processes.iter().any(is_server) {
         return;
     }
 
@@ -83,11 +67,7 @@ fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             continue;
         }
 
-        let action = if has_secret {
-            CronAction::Program(format!("{REQUEST_WITH_SECRET} {}", quoted(path)))
-        } else {
-            CronAction::Request(path.to_owned())
-        };
+        let action = CronAction::Request(path.to_owned());
         let name = cron::unique_name(&cron::short_name(path), &mut used_names);
         draft.explain(FILE, format!("the cron `{name}` requests {path} at `{schedule}`"));
         crons.push(Cron { keys: [("name", name.into())].into(), ..Cron::new(schedule, action, FILE) });
@@ -104,8 +84,5 @@ fn add_crons(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         web.crons.extend(crons);
         // Vercel does not run them in previews either.
         web.skip_in_previews();
-        if has_secret {
-            web.env.insert(URL_VARIABLE.to_owned(), URL.to_owned());
-        }
     }
 }

@@ -9,12 +9,13 @@ use std::{fmt, io};
 
 use common::application::{CronMethod, renewal};
 use common::id::{InstanceId, RunId};
+use common::secret::Secret;
 use common::time::Span;
 use futures_util::future::BoxFuture;
 use http::Method;
 use node::dialer::Stream;
 use pacemaker_core::records::crons::decision::CronResult;
-use pacemaker_views::crons::calls::{CronCall, CronTarget};
+use pacemaker_views::crons::calls::{CronCall, CronTarget, CronToken, TOKEN_VARIABLE};
 use pacemaker_views::routes::table::sleep_of;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
@@ -175,6 +176,14 @@ impl CronCaller {
 
         let (mut request_context, mut next) = prepare(&call);
         request_context.key = request_context.key.as_ref().map(|key| self.context.sealer.cron_key(key));
+        request_context.token = match &call.token {
+            Some(CronToken::Sealed(sealed)) => match self.context.sealer.open(TOKEN_VARIABLE, sealed.reveal()) {
+                Ok(token) => Some(Secret::new(token)),
+                Err(error) => return (CronResult::Failed, error.to_string()),
+            },
+            Some(CronToken::Plain(token)) => Some(token.clone()),
+            None => None,
+        };
 
         let mut first_connection = Some((stream, may_send));
         for _ in 0..=REDIRECTS_MAX {
@@ -295,6 +304,7 @@ fn prepare(call: &CronCall) -> (RequestContext, NextRequest) {
         scheduled: call.scheduled,
         host: call.host.clone(),
         credentials: call.credentials.clone(),
+        token: None,
         key: call.key.clone(),
     };
     let next = NextRequest { method: method_of(call.method), uri: call.uri.clone() };

@@ -32,6 +32,8 @@ pub(super) struct RequestContext {
     pub(super) scheduled: Timestamp,
     pub(super) host: String,
     pub(super) credentials: Option<BasicCredentials>,
+    /// The bearer token, which is sent unless there are `credentials`.
+    pub(super) token: Option<Secret>,
     /// The application's key, which its processes have in `PM_CRON_KEY`.
     pub(super) key: Option<Secret>,
 }
@@ -67,9 +69,23 @@ pub(super) fn build(
         let mut value = HeaderValue::from_str(&text)?;
         value.set_sensitive(true);
         request = request.header(AUTHORIZATION, value);
+    } else if let Some(value) = origin.token.as_ref().and_then(bearer) {
+        request = request.header(AUTHORIZATION, value);
     }
 
     request.body(Empty::new())
+}
+
+/// The header for a bearer token. None for a value that is empty or does not fit into a header, because the
+/// application then has that variable for another purpose.
+fn bearer(token: &Secret) -> Option<HeaderValue> {
+    if token.reveal().is_empty() {
+        return None;
+    }
+
+    let mut value = HeaderValue::from_str(&format!("Bearer {}", token.reveal())).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 /// The method and the URI of a request.
@@ -121,6 +137,25 @@ mod tests {
         }
     }
 
+    /// Y11
+    #[test]
+    fn request_has_the_token_that_a_cron_of_vercel_needs() {
+        let origin = RequestContext {
+            run: RunId(7),
+            attempt: 1,
+            scheduled: Timestamp(0),
+            host: "hello.example.com".to_owned(),
+            credentials: None,
+            token: Some(Secret::new("sesame".to_owned())),
+            key: None,
+        };
+
+        let request = build(&origin, &Method::GET, "/api/digest", Timestamp(0)).unwrap();
+
+        assert_eq!(request.headers()["authorization"], "Bearer sesame");
+        assert!(!format!("{origin:?} {request:?}").contains("sesame"));
+    }
+
     #[test]
     fn request_identifies_itself_and_is_signed() {
         let origin = RequestContext {
@@ -132,6 +167,7 @@ mod tests {
                 username: "Aladdin".to_owned(),
                 password: Some(Secret::new("open sesame".to_owned())),
             }),
+            token: Some(Secret::new("unused".to_owned())),
             key: Some(Secret::new("5f".repeat(32))),
         };
 

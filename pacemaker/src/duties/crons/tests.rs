@@ -33,6 +33,7 @@ fn call() -> CronCall {
         command: None,
         host: "hello.example.com".to_owned(),
         credentials: None,
+        token: None,
         timeout: Span::seconds(5),
         key: None,
     }

@@ -16,6 +16,11 @@ use pacemaker_core::records::crons::decision::CronGrant;
 use pacemaker_core::records::instances::{Exposure, Instance};
 use pacemaker_core::routes::hostnames::{cluster_hostnames, type_hostnames};
 
+use crate::services;
+
+/// The variable whose value the requests of crons send as a bearer token, as on Vercel.
+pub const TOKEN_VARIABLE: &str = "CRON_SECRET";
+
 /// An instance that can be called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CronTarget {
@@ -52,10 +57,21 @@ pub struct CronCall {
     pub host: String,
     /// The credentials for HTTP basic authentication.
     pub credentials: Option<BasicCredentials>,
+    /// The value of [`TOKEN_VARIABLE`], if the cron's type has that variable.
+    pub token: Option<CronToken>,
     /// The time limit of the whole attempt.
     pub timeout: Span,
     /// The key that signs the request. None if the application was created by a program without crons.
     pub key: Option<Secret>,
+}
+
+/// A bearer token, in the form in which the state has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CronToken {
+    /// The value of a plain variable.
+    Plain(Secret),
+    /// The value of a secret, which must be opened first.
+    Sealed(Secret),
 }
 
 /// The username and password of HTTP basic authentication. A manifest may omit either.
@@ -151,9 +167,18 @@ pub fn cron_call(state: &State, grant: CronGrant, runner: NodeId) -> Option<Cron
         command: spec.command.clone(),
         host: internal_host(state, application, version, instance_type)?,
         credentials: credentials_of(spec),
+        token: token_of(version, instance_type),
         timeout: run.timeout,
         key: application.cron_key.clone(),
     })
+}
+
+fn token_of(version: &Version, spec: &InstanceTypeSpec) -> Option<CronToken> {
+    let mut env = spec.env.clone();
+    let secrets = services::add_variables(version, &mut env, Some(&spec.name));
+
+    let value = Secret::new(env.remove(TOKEN_VARIABLE)?);
+    Some(if secrets.contains(TOKEN_VARIABLE) { CronToken::Sealed(value) } else { CronToken::Plain(value) })
 }
 
 /// The `Host` of requests that the cluster itself sends: the type's first hostname that is not a wildcard, or else

@@ -353,7 +353,8 @@ fn crons_of_vercel_request_their_paths_with_the_secret_that_the_code_checks() {
     let with_secret = spec_of(&guarded, Approach::LanguageWithPort);
 
     assert_eq!(open.instance_types[0].crons[0].uri, "/api/digest");
-    assert_has(with_secret.instance_types[0].crons[0].command.as_deref().unwrap(), &["Bearer", " /api/digest"]);
+    // A command would have to go through a router, which only waits for 60 seconds.
+    assert_eq!(with_secret.instance_types[0].crons[0].uri, "/api/digest");
     check(&guarded, &["generate CRON_SECRET", "`regions` is not carried over", "!vercel.json is not read"]);
 }
 
