@@ -50,7 +50,7 @@ fn variables_that_point_to_a_container_are_redirected_to_its_service() {
     );
 
     let notices = detect_files(&files).unwrap().notices();
-    assert!(notices[0].contains("`LICENSE`") && notices[1].contains("`volumes`"), "{notices:?}");
+    assert!(notices[0].contains("`LICENSE`") && notices[1].contains("the mount at `/logs`"), "{notices:?}");
 }
 
 #[test]

@@ -173,8 +173,8 @@ fn translation_does_not_lose_the_volumes_of_the_compose_file() {
 ";
     let project = |dockerfile| [NODE, ("Dockerfile", dockerfile), ("compose.yaml", compose)];
     let expected = [
-        "data in `attachments/`",
-        "data in `disk/data/`",
+        "data in `attachments`",
+        "data in `disk/data`",
         "INDEX_PATH: \"/app/disk/data/index\"",
         "the volume at /srv/other is left out",
         "!`volumes` of",

@@ -68,7 +68,7 @@ fn fly_gives_the_stage_the_arguments_the_port_and_the_stop_signal() {
             "port: 3000",
             r#""signal":"INT""#,
             r#""grace":"90s""#,
-            "fly.toml:6: `services` is not",
+            "fly.toml:6: the entry `22` of `services` is not",
         ],
     );
     check_new(&[PACKAGE, ("fly.toml", "kill_timeout = '2m'")], &[r#"stop: {"grace":"120s"}"#]);
