@@ -52,7 +52,7 @@ fn merge_production(source: &Source<'_>, root: &mut Declaration, draft: &mut Dra
         match root.merge_yaml(source, file) {
             Ok(()) => draft.explain(file, format!("it is merged over {FILE}")),
             Err(fault) => {
-                draft.warn(format!("{fault}, so only {FILE} is used, whose values may not be for production"))
+                draft.warn(format!("{fault}, so only {FILE} is used, whose values may not be for production"));
             }
         }
     }
