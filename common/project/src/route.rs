@@ -104,7 +104,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
         }
     }
 
-    vercel::add(source, &mut draft);
+    vercel::add(source, &mut draft)?;
     cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
@@ -198,6 +198,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
     } else {
         let is_built = add_containers(source, &mut draft);
         declarations::add(source, &mut draft);
+        declarations::add_compose_volumes(source, &mut draft);
         keep::add(source, &mut draft);
         is_built
     };

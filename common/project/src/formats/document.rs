@@ -4,8 +4,9 @@
 //! its text does. So `unused` also has the values of the wrong type, and the values that a reader has rejected.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
+use std::rc::Rc;
 
 use common::manifest::parse_foreign;
 use common::manifest::tree::Node;
@@ -18,6 +19,9 @@ use crate::source::{DetectionError, Source};
 const FILE_MAX_BYTES: usize = 512 * 1024;
 /// The most characters of a key that are kept: more than any valid name has.
 const KEY_MAX: usize = 512;
+
+/// The paths of the texts that identify an item of a list, best first. The empty path is the item's own text.
+const ENTRY_NAMES: [&str; 7] = ["", "name", "key", "fromGroup", "path", "destination", "internal_port"];
 
 /// Gives the place of an offset in a file.
 type Locate<'a> = &'a dyn Fn(usize) -> String;
@@ -36,19 +40,24 @@ pub(crate) struct Declaration {
     /// The file and the line, as in `fly.toml:3`.
     pub(crate) place: String,
     pub(crate) children: Vec<Self>,
-    /// True for an item of a list in JSON.
+    /// True for an item of a list.
     pub(crate) is_item: bool,
     scalar: Option<String>,
     is_used: Cell<bool>,
 }
 
+/// A value that no reader has used.
+pub(crate) struct UnusedValue<'a> {
+    pub(crate) place: &'a str,
+    pub(crate) path: String,
+    /// The name of the item, if `path` is a list whose other items may have been used.
+    pub(crate) entry: Option<&'a str>,
+}
+
 impl Declaration {
     /// Reads a file in the format of its extension. The error begins with the place of the fault.
     pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, DetectionError> {
-        let text = source.text(file).ok_or_else(|| DetectionError(format!("{file} cannot be read")))?;
-        if text.len() > FILE_MAX_BYTES {
-            return Err(DetectionError(format!("{file} has over {FILE_MAX_BYTES} bytes")));
-        }
+        let text = limited_text(source, file)?;
 
         let mut top = Self::default();
         match file.rsplit('.').next() {
@@ -69,15 +78,42 @@ impl Declaration {
                 let words = lines.flat_map(|(line, number)| line.split('"').zip(repeat(number)));
                 top.add_json("", 1, &Value::Object(root), &JsonFile { name: file, words: words.collect() });
             }
-            _ => {
-                let (root, _) = parse_foreign(&text)
-                    .map_err(|fault| DetectionError(format!("{file}:{}: {}", fault.line, fault.message)))?;
-                top.add_yaml("", 1, &root, file);
-            }
+            _ => top.add_yaml("", 1, &*parse_yaml(&text, file)?, file),
         }
 
         let root = top.children.pop().filter(|root| root.scalar.is_none());
         root.ok_or_else(|| DetectionError(format!("{file} has no keys")))
+    }
+
+    /// Merges a YAML file over this one: tables are merged key by key, and any other value replaces the earlier value.
+    pub(crate) fn merge_yaml(&mut self, source: &Source<'_>, file: &str) -> Result<(), DetectionError> {
+        let text = limited_text(source, file)?;
+        let is_blank = |line: &str| line.is_empty() || line.starts_with('#') || line == "---";
+        if !text.lines().map(str::trim).all(is_blank) {
+            self.merge_table(&*parse_yaml(&text, file)?, file);
+        }
+        Ok(())
+    }
+
+    fn merge_table(&mut self, table: &Node, file: &str) {
+        let mut entries: BTreeMap<&str, _> = table.entries().iter().map(|entry| (entry.key.as_str(), entry)).collect();
+        self.children.retain_mut(|child| {
+            let Some(entry) = entries.get(child.key.as_str()) else {
+                return true;
+            };
+
+            let is_table = entry.value.scalar().is_none() && entry.value.items().is_empty();
+            let are_tables = is_table && !child.is_item && child.scalar.is_none();
+            if are_tables {
+                child.merge_table(&entry.value, file);
+                entries.remove(child.key.as_str());
+            }
+            are_tables
+        });
+
+        for entry in table.entries().iter().filter(|entry| entries.contains_key(entry.key.as_str())) {
+            self.add_yaml(&entry.key, entry.position.line, &entry.value, file);
+        }
     }
 
     fn new(key: &str, place: String, scalar: Option<&str>) -> Self {
@@ -95,6 +131,7 @@ impl Declaration {
             DeValue::Array(items) if !items.is_empty() => {
                 for item in items {
                     self.add_toml(key, item.span().end, item.get_ref(), place);
+                    self.mark_item(key);
                 }
                 return;
             }
@@ -121,9 +158,7 @@ impl Declaration {
             Value::Array(items) => {
                 for item in items {
                     self.add_json(key, line, item, file);
-                    if let Some(child) = self.children.last_mut() {
-                        child.is_item |= child.key == key;
-                    }
+                    self.mark_item(key);
                 }
                 return;
             }
@@ -145,6 +180,7 @@ impl Declaration {
     fn add_yaml(&mut self, key: &str, line: u32, node: &Node, file: &str) {
         for item in node.items() {
             self.add_yaml(key, item.position.line, item, file);
+            self.mark_item(key);
         }
         if node.items().is_empty() && !node.is_null() {
             let mut child = Self::new(key, format!("{file}:{line}"), node.text());
@@ -152,6 +188,13 @@ impl Declaration {
                 child.add_yaml(&entry.key, entry.position.line, &entry.value, file);
             }
             self.children.push(child);
+        }
+    }
+
+    /// Marks the child that was just added for an item of the list `key`.
+    fn mark_item(&mut self, key: &str) {
+        if let Some(child) = self.children.last_mut() {
+            child.is_item |= child.key == key;
         }
     }
 
@@ -193,23 +236,48 @@ impl Declaration {
         }
     }
 
-    /// The places and paths of the unused values. A table of which nothing was used is named as a whole.
-    pub(crate) fn unused(&self, prefix: &str) -> Vec<(&str, String)> {
+    /// The unused values. A table or a list of which nothing was used is named as a whole.
+    pub(crate) fn unused(&self, prefix: &str) -> Vec<UnusedValue<'_>> {
+        let is_used = |declaration: &Self| declaration.is_used.get();
+        let used_keys: BTreeSet<&str> =
+            self.children.iter().filter(|child| child.has(is_used)).map(|child| child.key.as_str()).collect();
+
         let mut unused = Vec::new();
         for child in self.children.iter().filter(|child| !child.is_used.get()) {
             let path = format!("{prefix}{:.80}", child.key);
-            if child.has(|inner| inner.is_used.get()) {
+            if child.has(is_used) {
                 unused.extend(child.unused(&format!("{path}.")));
             } else if child.has(|inner| inner.scalar.is_some()) {
-                unused.push((child.place.as_str(), path));
+                let entry = used_keys.contains(child.key.as_str()).then(|| child.entry_name());
+                unused.push(UnusedValue { place: &child.place, path, entry });
             }
         }
 
-        unused.dedup_by(|next, previous| next.1 == previous.1);
+        unused.dedup_by(|next, previous| next.path == previous.path && next.entry == previous.entry);
         unused
+    }
+
+    /// The text by which a user recognizes an item of a list, or else the item's first key.
+    fn entry_name(&self) -> &str {
+        let name = ENTRY_NAMES.iter().find_map(|path| self.get(path)?.scalar.as_deref());
+        name.or_else(|| Some(self.children.first()?.key.as_str())).unwrap_or_default()
     }
 
     fn has(&self, test: fn(&Self) -> bool) -> bool {
         test(self) || self.children.iter().any(|child| child.has(test))
     }
+}
+
+fn limited_text(source: &Source<'_>, file: &str) -> Result<String, DetectionError> {
+    let text = source.text(file).ok_or_else(|| DetectionError(format!("{file} cannot be read")))?;
+    if text.len() > FILE_MAX_BYTES {
+        return Err(DetectionError(format!("{file} has over {FILE_MAX_BYTES} bytes")));
+    }
+    Ok(text)
+}
+
+fn parse_yaml(text: &str, file: &str) -> Result<Rc<Node>, DetectionError> {
+    let (root, _) =
+        parse_foreign(text).map_err(|fault| DetectionError(format!("{file}:{}: {}", fault.line, fault.message)))?;
+    Ok(root)
 }

@@ -1,11 +1,13 @@
 //! Compares a finished plan with the files of other platforms, however the project is built: stops at a broken file or
 //! a lost restriction of access, and names the files that were not read.
 
-use super::{PLATFORMS, nixpacks, render};
+use common::pattern::pattern;
+
+use super::{PLATFORMS, kamal, nixpacks, render};
 use crate::draft::Draft;
 use crate::evidence::netlify::NETLIFY;
 use crate::formats::document::Declaration;
-use crate::platforms::app_json;
+use crate::platforms::{app_json, reader};
 use crate::source::{DetectionError, Source};
 
 /// The successor of Railway's files, which is a program.
@@ -32,22 +34,32 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, DetectionError>
         match root {
             _ if !is_used(file) => unread_files.push(file),
             Ok(_) => {}
-            Err(fault) => {
-                return Err(DetectionError(format!(
-                    "{fault}. Correct the file, or rename it to {file}.off to continue without what it declares"
-                )));
-            }
+            Err(fault) => return Err(reader::refusal(file, &fault)),
         }
+    }
+    if kamal::has_file(source) && !is_used(kamal::FILE) {
+        unread_files.push(kamal::FILE);
     }
     if source.has_anywhere(RAILWAY_CODE) {
         unread_files.push(RAILWAY_CODE);
     }
+
+    unread_files.extend(source.find(is_variant).map(String::as_str));
 
     let mut draft = planned?;
     for file in unread_files {
         draft.notice(format!("{file} is not read: `pm init` writes a manifest, where you can set the same"));
     }
     Ok(draft)
+}
+
+/// True for a platform's file for a certain environment, or in a format that no reader knows.
+fn is_variant(path: &str) -> bool {
+    let variant = pattern!(concat!(
+        r"^((fly|nixpacks)[.-][\w.-]+\.toml|render[.-][\w.-]+\.yaml|(railway|vercel)[.-][\w.-]+\.(json|toml)",
+        r"|Procfile\.(prod|production)|nixpacks\.json|vercel\.(ts|toml))$",
+    ));
+    variant.is_match(path)
 }
 
 /// The keys of Render and Netlify that keep visitors out.
