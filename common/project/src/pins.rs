@@ -21,6 +21,7 @@ use common::application::keep::KeptPath;
 use serde_json::Value;
 
 pub use self::outline::Outline;
+use self::outline::mentions;
 pub use crate::source::pins::{Pin, PlanRecord};
 use crate::source::pins::{RULES, Subject};
 
@@ -67,11 +68,20 @@ impl Comparison {
             Subject::Variable(_) => running.names_data(subject, &data_paths) || next.names_data(subject, &data_paths),
             Subject::Type(_) | Subject::Release => true,
         };
-        let differences: Vec<Subject> = subjects
+        let mut differences: Vec<Subject> = subjects
             .iter()
             .filter(|subject| matters(subject) && running.essence(subject) != next.essence(subject))
             .map(|subject| Subject::clone(subject))
             .collect();
+
+        // A running command that stays must not lose its variables.
+        let is_needed = |subject: &&Subject| {
+            let Subject::Variable(name) = subject else { return false };
+            let mut running_values = differences.iter().filter_map(|other| running.value(other));
+            !next.has(subject) && !differences.contains(subject) && running_values.any(|value| mentions(value, name))
+        };
+        let needed: Vec<Subject> = running.subjects().filter(is_needed).cloned().collect();
+        differences.extend(needed);
 
         (!differences.is_empty()).then_some(Self { running, next, differences })
     }

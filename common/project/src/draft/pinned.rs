@@ -86,7 +86,14 @@ fn with_language(draft: &Draft, mut instance_type: Value) -> Value {
 
 fn restore_crons(process: &mut Process, running: Option<&Value>) {
     process.crons.clear();
-    process.keys.extend(running.map(|crons| ("crons", crons.clone())));
+    let Some(running) = running else {
+        return;
+    };
+
+    process.keys.extend(running.get("crons").map(|crons| ("crons", crons.clone())));
+    for (name, value) in running.get("env").and_then(Value::as_object).into_iter().flatten() {
+        process.env.entry(name.clone()).or_insert_with(|| value.as_str().unwrap_or_default().to_owned());
+    }
 }
 
 fn restore_volumes(process: &mut Process, running: Option<&Value>) {

@@ -75,7 +75,7 @@ impl Outline {
         for instance_type in list(manifest, "/instances") {
             let name = text(instance_type, "/name");
             add(Subject::Type(name.to_owned()), Some(instance_type));
-            add(Subject::Crons(name.to_owned()), instance_type.get("crons"));
+            add(Subject::Crons(name.to_owned()), crons_with_variables(instance_type).as_ref());
             add(Subject::Volumes(name.to_owned()), instance_type.pointer("/runtime/parameters/volumes"));
         }
 
@@ -117,7 +117,9 @@ impl Outline {
         let essential = match subject {
             Subject::Type(_) => return Some(Essence(None, Some(TypeRole::of(value)))),
             Subject::Language => json!([text(value, "/plugin"), wanted_version(value)]),
-            Subject::Crons(_) => list(value, "").map(|cron| json!([text(cron, "/runspec"), action(cron)])).collect(),
+            Subject::Crons(_) => {
+                list(value, "/crons").map(|cron| json!([text(cron, "/runspec"), action(cron)])).collect()
+            }
             Subject::KeptPath(_) => Value::Null,
             Subject::Volumes(_) | Subject::Release | Subject::Variable(_) => value.clone(),
         };
@@ -161,9 +163,9 @@ impl Outline {
             (_, None) => "none".to_owned(),
             (Subject::Language, Some(language)) => describe_language(language),
             (Subject::Type(_), Some(instance_type)) => describe_type(instance_type),
-            (Subject::Crons(_), Some(crons)) => {
-                join(list(crons, "").map(|cron| format!("{} at `{}`", quote(action(cron)), text(cron, "/runspec"))))
-            }
+            (Subject::Crons(_), Some(crons)) => join(
+                list(crons, "/crons").map(|cron| format!("{} at `{}`", quote(action(cron)), text(cron, "/runspec"))),
+            ),
             (Subject::Volumes(_), Some(volumes)) => join(list(volumes, "").map(|volume| quote(text(volume, "")))),
             (Subject::Release, Some(release)) => match release.get("instance").and_then(Value::as_str) {
                 Some(name) => format!("the program of `{name}`"),
@@ -204,6 +206,20 @@ fn language(manifest: &Value) -> Option<Value> {
     let plugin = text(found, "/plugin");
     let tool = Tool::of_runtime(plugin).and_then(|tool| manifest.pointer(&format!("/application/tools/{}", tool.name)));
     Some(json!({ "plugin": plugin, "version": found.get("version"), "tool": tool }))
+}
+
+/// The crons of a type, with those of its variables that their commands use.
+fn crons_with_variables(instance_type: &Value) -> Option<Value> {
+    let crons = instance_type.get("crons")?;
+    let mut env = instance_type.get("env").and_then(Value::as_object).cloned().unwrap_or_default();
+    env.retain(|name, _| mentions(crons, name));
+    Some(json!({ "crons": crons, "env": env }))
+}
+
+/// True if a value has the name of a variable as a word.
+pub(super) fn mentions(value: &Value, variable: &str) -> bool {
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
+    value.to_string().split(is_separator).any(|word| word == variable)
 }
 
 /// The version that counts. With a toolchain, that of the runtime is only a fallback.

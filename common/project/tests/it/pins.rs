@@ -188,6 +188,20 @@ fn variable_with_the_place_of_a_database_is_pinned_and_others_are_not() {
 }
 
 #[test]
+fn pinned_commands_keep_the_variables_that_they_use() {
+    let earlier = EARLIER
+        .replace("PAASMAKER_PLAN: \"on\"", "BEAT: fast")
+        .replace("\"tick\"", "\"tick $BEAT\"")
+        .replace("    crons:", "    env: {CRON_URL: here, UNUSED: there}\n    crons:")
+        .replace("\"clean\"", "\"clean $CRON_URL\"");
+
+    let pins = pins_of(&running(&earlier, &[]), &DJANGO, &DJANGO);
+
+    let env = spec(&conclude(&DJANGO, &pins)).instance_types.remove(0).env;
+    assert_eq!(["BEAT", "CRON_URL", "UNUSED"].map(|name| env.contains_key(name)), [true, true, false]);
+}
+
+#[test]
 fn path_of_pm_keep_needs_no_pin() {
     let plan = release(&conclude(&DJANGO, &[]));
     let added = RunningPlan { added_paths: plan.planned_paths.clone(), planned_paths: Vec::new(), ..plan };
