@@ -98,12 +98,19 @@ fn add_from_code(source: &Source<'_>, draft: &mut Draft) -> BTreeSet<String> {
         return BTreeSet::new();
     };
 
-    let has_node_process = draft.processes.iter().any(|process| candidate::is_node_process(source, process));
-    let mut read_names = add_from_language(source, language, packages, draft);
-    if has_node_process && language != runtime::NODE {
-        read_names.extend(add_from_language(source, runtime::NODE, Dependencies::node(source), draft));
+    let mut languages = vec![(language, packages)];
+    let node_process = draft.processes.iter().find(|process| candidate::is_node_process(source, process));
+    if let Some(process) = node_process
+        && language != runtime::NODE
+    {
+        // The language of the web server comes first, so that it decides on the database and the migrations.
+        let position = if process.is_worker { languages.len() } else { 0 };
+        languages.insert(position, (runtime::NODE, Dependencies::node(source)));
     }
-    read_names
+    languages
+        .into_iter()
+        .flat_map(|(language, packages)| add_from_language(source, language, packages, draft))
+        .collect()
 }
 
 /// Adds the needs that the code in one language shows. Returns the variables that this code reads.

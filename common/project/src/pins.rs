@@ -66,7 +66,7 @@ impl Comparison {
             Subject::Crons(name) | Subject::Volumes(name) => running.has_type(name) && next.has_type(name),
             Subject::KeptPath(path) => !is_added(path, &plan.added_paths),
             Subject::Variable(_) => running.names_data(subject, &data_paths) || next.names_data(subject, &data_paths),
-            Subject::Type(_) | Subject::Release => true,
+            Subject::Type(_) | Subject::Release | Subject::Uploads => true,
         };
         let mut differences: Vec<Subject> = subjects
             .iter()

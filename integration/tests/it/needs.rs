@@ -1,6 +1,7 @@
 //! A new application gets what it needs, or the one step that is missing.
 
 mod observed;
+mod pins;
 mod second_deployment;
 mod written_files;
 

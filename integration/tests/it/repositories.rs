@@ -386,8 +386,9 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     Ok(())
 }
 
-/// Deploys a preview of a project without a manifest that cannot be planned without the variable `REGION`.
-async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
+/// The project has no manifest, and cannot be planned without the variable `REGION`.
+#[tokio::test]
+async fn the_plan_of_a_preview_knows_the_variables_of_its_original() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
@@ -397,10 +398,8 @@ async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
     fs::write(work.join("config.py"), "REGION = os.environ['REGION']\n")?;
     fs::write(work.join("Procfile"), "web: python -m http.server $PORT --directory site")?;
 
-    if was_planned {
-        forge.push("main", "first").await?;
-        pm_line(&dev, "workspace set default --env REGION=north").await?;
-    }
+    forge.push("main", "first").await?;
+    pm_line(&dev, "workspace set default --env REGION=north").await?;
 
     let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
     wait_for_body(&dev, "first").await?;
@@ -415,19 +414,9 @@ async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
     })
     .await?;
     let variables = pm_line(&dev, "--workspace shop-pr-7 env list shop").await?.stdout;
-    assert_eq!(variables.contains("PAASMAKER_PLAN"), was_planned, "{variables}");
+    assert!(variables.contains("north"), "{variables}");
     dev.mark_passed();
     Ok(())
-}
-
-#[tokio::test]
-async fn the_plan_of_a_preview_knows_the_variables_of_its_original() -> Result<()> {
-    preview_that_reads_a_variable(true).await
-}
-
-#[tokio::test]
-async fn a_preview_has_no_plan_if_its_original_has_none() -> Result<()> {
-    preview_that_reads_a_variable(false).await
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ impl BackupRunner {
         // An earlier attempt may have stopped the application.
         self.propose(Command::RecordLoaded(RecordLoaded { is_undone: true, ..RecordLoaded::of(due) })).await?;
         let tasks: [&[&str]; 2] = [&["send"], &["receive"]];
-        self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due))).await?;
+        Box::pin(self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due)))).await?;
         Ok(())
     }
 

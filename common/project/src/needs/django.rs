@@ -16,6 +16,7 @@ use crate::draft::{Command, Draft, generate_secret};
 use crate::evidence::code::{Code, File, Match, PathError, expression};
 use crate::evidence::frameworks::SECRET_LENGTH;
 use crate::languages::python::server::managed_wsgi;
+use crate::source::pins::Subject;
 
 const SETTINGS_VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER_SOURCE: &str = include_str!("django.py");
@@ -148,7 +149,11 @@ impl Settings {
             .value("DEBUG")
             .filter(|(_, value)| value.starts_with("True"))
             .map(|(assignment, _)| assignment.place());
-        let media = self.keep_uploads(survey, draft);
+        let mut media = self.keep_uploads(survey, draft);
+        // The files that the application has stored must stay where it looks for them.
+        if let Some(pin) = survey.existing.record.pin_of(&Subject::Uploads) {
+            media = pin.running.as_ref().and_then(|directory| directory.as_str()).map(str::to_owned);
+        }
         let adaptable_file = if self.is_adaptable { self.files.0.first() } else { None };
         let Some(file) = adaptable_file else {
             if let Some(place) = debug {
@@ -250,6 +255,11 @@ impl Settings {
         }
 
         let root = self.value("MEDIA_ROOT");
+        if root.is_some() {
+            // This replaces what `needs::keep` has concluded at first sight.
+            draft.keep.retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
+        }
+
         let path = root.as_ref().map(|(assignment, value)| survey.code.path(assignment.file, value));
         // A variable without a default leaves the choice to the platform.
         let only_variable = pattern!(r#"^[\w.]+[(\[]['"][A-Z_]+['"][)\]]\s*(#|$)"#);
@@ -268,7 +278,6 @@ impl Settings {
         let place = root.map(|(assignment, _)| assignment).or_else(field)?.place();
         let directory = path.and_then(Result::ok).unwrap_or_else(|| "media".to_owned());
 
-        draft.keep.retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
         draft.keep(&format!("{directory}/"), &place);
         Some(directory)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::application::keep::KeptPath;
 use common::digest::Digest;
 use common::manifest::{self, runtime};
-use common::pattern::pattern;
+use common::pattern::{capture, pattern};
 use common::secret::is_secret_name;
 use common::text::shell_word;
 use common::toolchain::{ANY, Tool};
@@ -66,6 +66,7 @@ impl Outline {
 
         add(Subject::Language, language(manifest).as_ref());
         add(Subject::Release, manifest.pointer("/application/release"));
+        add(Subject::Uploads, uploads(manifest).map(Value::from).as_ref());
         for path in kept_paths {
             add(Subject::KeptPath(path.trim_end_matches('/').to_owned()), Some(&path.into()));
         }
@@ -121,7 +122,7 @@ impl Outline {
                 list(value, "/crons").map(|cron| json!([text(cron, "/runspec"), action(cron)])).collect()
             }
             Subject::KeptPath(_) => Value::Null,
-            Subject::Volumes(_) | Subject::Release | Subject::Variable(_) => value.clone(),
+            Subject::Volumes(_) | Subject::Release | Subject::Uploads | Subject::Variable(_) => value.clone(),
         };
         Some(Essence(Some(essential), None))
     }
@@ -160,6 +161,8 @@ impl Outline {
             (Subject::KeptPath(_), Some(_)) => "kept".to_owned(),
             (Subject::KeptPath(_), None) => "not kept".to_owned(),
             (Subject::Variable(_), None) => "unset".to_owned(),
+            (Subject::Uploads, None) => "the project's own setting".to_owned(),
+            (Subject::Uploads, Some(directory)) => quote(text(directory, "")),
             (_, None) => "none".to_owned(),
             (Subject::Language, Some(language)) => describe_language(language),
             (Subject::Type(_), Some(instance_type)) => describe_type(instance_type),
@@ -172,7 +175,7 @@ impl Outline {
                 None => join(list(release, "/commands").map(|command| quote(text(command, "")))),
             },
             (Subject::Variable(name), Some(_)) if is_secret_name(name) => "a secret value".to_owned(),
-            (Subject::Variable(_), Some(value)) => shell_word(text(value, "")).to_string(),
+            (Subject::Variable(_), Some(value)) => shell_word(text(value, "")),
         }
     }
 }
@@ -206,6 +209,14 @@ fn language(manifest: &Value) -> Option<Value> {
     let plugin = text(found, "/plugin");
     let tool = Tool::of_runtime(plugin).and_then(|tool| manifest.pointer(&format!("/application/tools/{}", tool.name)));
     Some(json!({ "plugin": plugin, "version": found.get("version"), "tool": tool }))
+}
+
+/// The directory of uploads in the settings that the build writes for Django, which are `needs/django.py`.
+fn uploads(manifest: &Value) -> Option<&str> {
+    let condition = pattern!(r#"(?m)^if "(.+)" and not os\.getenv\("MEDIA_ROOT"\):$"#);
+    list(manifest, "/application/prepare/commands")
+        .flat_map(|script| list(script, "/parameters/commands"))
+        .find_map(|command| capture(condition, command.as_str()?))
 }
 
 /// The crons of a type, with those of its variables that their commands use.

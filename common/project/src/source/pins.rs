@@ -27,6 +27,11 @@ impl PlanRecord {
             Self::None | Self::Format7 => &[],
         }
     }
+
+    /// The pin of a subject, if it has one.
+    pub(crate) fn pin_of(&self, subject: &Subject) -> Option<&Pin> {
+        self.pins().iter().find(|pin| pin.subject == *subject)
+    }
 }
 
 /// A part of a plan that does not change behind its owner's back.
@@ -46,6 +51,8 @@ pub(crate) enum Subject {
     Release,
     /// A kept path, without a slash at its end.
     KeptPath(String),
+    /// The directory that our settings for Django make its `MEDIA_ROOT`.
+    Uploads,
     /// A variable that says where data is stored.
     Variable(String),
 }
@@ -60,6 +67,7 @@ impl fmt::Display for Subject {
             Self::Volumes(name) => write!(f, "volumes {name}"),
             Self::Release => f.write_str("release"),
             Self::KeptPath(path) => write!(f, "keep {path}"),
+            Self::Uploads => f.write_str("uploads"),
             Self::Variable(name) => write!(f, "env {name}"),
         }
     }
@@ -105,6 +113,7 @@ impl Pin {
             Subject::Volumes(name) => format!("the volumes of `{name}`"),
             Subject::Release => "the release commands".to_owned(),
             Subject::KeptPath(path) => format!("the path `{path}`"),
+            Subject::Uploads => "Django's MEDIA_ROOT".to_owned(),
             Subject::Variable(name) => format!("the variable {name}"),
         }
     }

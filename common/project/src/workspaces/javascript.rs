@@ -88,7 +88,8 @@ fn prefers_top(source: &Source<'_>, package: &Value, workspace: &Workspace, draf
     let own_script =
         server.command.strip_prefix("npm ").and_then(|rest| script(package, rest.trim_start_matches("run ")));
     // The top may only list a framework for its members.
-    let is_own_program = own_script.map_or(server.command.starts_with("node "), |command| !runs_members(command));
+    let is_own_program =
+        own_script.map_or_else(|| server.command.starts_with("node "), |command| !runs_members(command));
     if !is_own_program {
         return false;
     }

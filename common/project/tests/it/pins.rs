@@ -202,6 +202,18 @@ fn pinned_commands_keep_the_variables_that_they_use() {
 }
 
 #[test]
+fn uploads_stay_in_the_directory_that_earlier_rules_have_guessed() {
+    let earlier = release(&conclude(&DJANGO, &[]));
+    let manifest = earlier.manifest.unwrap().replace("uploads", "guess").replace("\"rules\":\"", "\"rules\":\"0");
+
+    let pins = pins_of(&running(&manifest, &["db.sqlite3", "guess/"]), &DJANGO, &DJANGO);
+
+    let project = conclude(&DJANGO, &pins);
+    assert!(project.manifest.contains(r#"MEDIA_ROOT = os.path.expanduser(\"~/guess\")"#), "{}", project.manifest);
+    assert!(spec(&project).persists("guess/cv.pdf") && !spec(&project).persists("uploads/cv.pdf"));
+}
+
+#[test]
 fn path_of_pm_keep_needs_no_pin() {
     let plan = release(&conclude(&DJANGO, &[]));
     let added = RunningPlan { added_paths: plan.planned_paths.clone(), planned_paths: Vec::new(), ..plan };

@@ -392,33 +392,6 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
     Ok(())
 }
 
-/// D3
-#[tokio::test]
-async fn application_keeps_its_build_until_it_asks_for_the_current_plan() -> Result<()> {
-    require(&[need::NPM, need::VENV]);
-    let dev = DevProcess::start().await?;
-    let files = [
-        BUILD,
-        ("make.sh", "echo built > index.html"),
-        ("index.html", "source"),
-        (".python-version", "3"),
-        ("Procfile", "web: python3 -m http.server $PORT"),
-    ];
-    pm_line(&dev, "env set shop PAASMAKER_PLAN=on").await?;
-    deploy(&dev, "shop", &files).await?.success()?;
-    // Only its manifest has the value now, as after a deployment by an older `pm`.
-    pm_line(&dev, "env unset shop PAASMAKER_PLAN").await?;
-
-    deploy(&dev, "shop", &files).await?.success()?;
-    assert_eq!(body(&dev, "shop").await?, "source");
-
-    pm_line(&dev, "env set shop PAASMAKER_PLAN=2").await?;
-    deploy(&dev, "shop", &files).await?.success()?;
-    assert_eq!(body(&dev, "shop").await?, "built\n");
-    dev.mark_passed();
-    Ok(())
-}
-
 #[tokio::test]
 async fn member_with_a_fixed_port_gets_it_for_its_own_type() -> Result<()> {
     require(&[need::ROOT, need::NPM]);

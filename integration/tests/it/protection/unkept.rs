@@ -35,7 +35,6 @@ async fn shop_with_key(shop: TestApp) -> Result<(DevProcess, TestApp)> {
 #[tokio::test]
 async fn found_files_are_kept_before_the_point_of_a_harmful_release() -> Result<()> {
     let mut shop = TestApp::command("shop", "sh start")?;
-    shop.set("/instances/0/env", json!({ "PAASMAKER_PLAN": "2" }))?;
     let (dev, shop) = shop_with_key(shop).await?;
 
     let deployed = dev.pm(&["deploy", &shop.path().to_string_lossy()]).await?.success()?;

@@ -220,7 +220,7 @@ fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
 
 /// One step of the cluster and of its providers.
 fn serve(world: &mut World) {
-    first_start::answer_searches(world, Some(&[]));
+    world.answer_searches(Some(&[]));
     for due in backups::pending_orders(&world.state) {
         advance_order(world, due);
     }

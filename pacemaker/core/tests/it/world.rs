@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::Explanation;
 use common::application::VersionSpec;
+use common::application::keep::KeptPath;
 use common::assignment::Report;
 use common::digest::Digest;
 use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId, ServiceName, VersionNumber, WorkspaceStub};
@@ -21,16 +22,19 @@ use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
+use pacemaker_core::command::KeepFoundData;
 use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordPages,
     RegisterNode, Rejection,
 };
 use pacemaker_core::lookups::jobs;
+use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::cluster::ClusterSettings;
 use pacemaker_core::{State, invariants, recovery};
 use pacemaker_views::health::pages::due_pages;
+use pacemaker_views::kept_paths::due_searches;
 use pacemaker_views::plan::{Planner, plan};
 use pacemaker_views::plan_builder::reachability;
 use pacemaker_views::problems::{Observations, problems_of};
@@ -238,6 +242,7 @@ impl World {
     /// Advances the time, and lets every part of the cluster take one step.
     pub(crate) fn step(&mut self) {
         self.now = self.now.after(Span(STEP));
+        self.answer_searches(Some(&[]));
         self.step_hearts();
         self.step_routers();
         self.deliver_reports();
@@ -293,6 +298,16 @@ impl World {
         }
 
         panic!("the plan never ends: {:#?}", plan(&self.state, &self.reports, self.now));
+    }
+
+    /// Lets the hearts find these paths in every instance that a job is about to replace. With none, they do not answer.
+    pub(crate) fn answer_searches(&mut self, paths: Option<&[KeptPath]>) {
+        for job in Vec::from_iter(due_searches(&self.state)) {
+            let (_, instances) = due_search(&self.state, job).unwrap();
+            let answer = |(id, node)| (id, node, paths.map(<[KeptPath]>::to_vec));
+            let results = instances.into_iter().map(answer).collect();
+            self.apply(&Command::KeepFoundData(KeepFoundData { job, results })).unwrap();
+        }
     }
 
     /// Records that the front page of every new release works.

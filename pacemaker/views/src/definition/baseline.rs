@@ -1,7 +1,7 @@
 //! The comparison of any command: an application as it ran before, and as it will run when the command's job is done.
 
 use common::api::backups::BackupReason;
-use common::api::comparison::{Difference, Risk};
+use common::api::comparison::{Difference, Part, Risk};
 use common::api::definitions::Stopped;
 use common::id::{ApplicationName, Generation, JobId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};

@@ -67,18 +67,18 @@ fn check_settings(settings: &str, expected: &[&str]) {
 #[test]
 fn keys_and_arguments_do_not_become_the_media_root() {
     for value in [
-        "options.get('wrong', 'photos', fallback=BASE_DIR / 'media')",
-        "options.get('PATHS', 'wrong', fallback='media')",
-        "BASE_DIR / options['wrong'] / 'media'",
-        "locate('wrong')",
-        "'wrong' if DEBUG else 'media'",
-        "os.path.join(os.environ['STORE'], 'wrong')",
-        "f'{wrong}/media'",
-        "DATA_DIR / 'media'\nDATA_DIR = options.get('wrong', 'data')",
+        "options.get('bogus', 'photos', fallback=BASE_DIR / 'media')",
+        "options.get('PATHS', 'bogus', fallback='media')",
+        "BASE_DIR / options['bogus'] / 'media'",
+        "locate('bogus')",
+        "'bogus' if DEBUG else 'media'",
+        "os.path.join(os.environ['STORE'], 'bogus')",
+        "f'{bogus}/media'",
+        "DATA_DIR / 'media'\nDATA_DIR = options.get('bogus', 'data')",
     ] {
         check_settings(
             &format!("MEDIA_ROOT = {value}"),
-            &["!wrong", "only known at run time", "if \"\" and", "`db.sqlite3`"],
+            &["!bogus", "only known at run time", r#"if \"\" and"#, "`db.sqlite3`"],
         );
     }
 }
@@ -99,11 +99,11 @@ fn media_root_with_a_default_is_still_kept() {
 #[test]
 fn names_of_modules_and_keys_do_not_become_databases() {
     for line in [
-        "SESSION_ENGINE = 'django.contrib.wrong.backends.db'",
-        "LEVELS = {'wrong.db': 'INFO'}",
-        "SIZE = options['wrong.db']",
-        "SIZE = options.get('wrong.db')",
+        "SESSION_ENGINE = 'django.contrib.bogus.backends.db'",
+        "LEVELS = {'bogus.db': 'INFO'}",
+        "SIZE = options['bogus.db']",
+        "SIZE = options.get('bogus.db')",
     ] {
-        check_settings(line, &["!wrong", "`db.sqlite3`"]);
+        check_settings(line, &["!bogus", "`db.sqlite3`"]);
     }
 }

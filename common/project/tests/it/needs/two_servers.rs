@@ -32,7 +32,10 @@ fn procfile_with_two_languages_gets_the_packages_and_needs_of_both() {
         ("labels.py", "os.environ['PRINTER_API_KEY']"),
     ];
 
-    check(&[NODE_SERVER, &files].concat(), &["pip install", "npm install", "is a PostgreSQL", "ask PRINTER_API_KEY"]);
+    check(
+        &[NODE_SERVER, &files].concat(),
+        &["pip install", "npm install", "is a PostgreSQL", "PRINTER_API_KEY", "!no database is added"],
+    );
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use common::application::keep::{self, KeptPath};
+use common::application::keep;
 use common::id::JobId;
 use common::job::{JobState, StepName};
 use common::manifest::runtime::IMAGE;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, KeepFoundData, Restart, Rollback, Scale};
+use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, Restart, Rollback, Scale};
 use pacemaker_core::lookups::jobs;
 use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::procedures::first_start::Remedy;
@@ -21,14 +21,12 @@ use super::{
 };
 use crate::world::{Behaviour, World};
 
-const PLANNED: &str = "env: {PAASMAKER_PLAN: '2'}";
-
 fn cluster() -> World {
     world_offering(71, IMAGE, &["1", "network"])
 }
 
 fn begin_first(world: &mut World, line: &str, behaviour: Behaviour) -> JobId {
-    let command = requests::deploy(world, DEFAULT, &manifest(line, PLANNED, "")).unwrap();
+    let command = requests::deploy(world, DEFAULT, &manifest(&format!("observe: true\n  {line}"), "", "")).unwrap();
     begin(world, &command, behaviour)
 }
 
@@ -129,23 +127,11 @@ fn only_a_first_start_is_corrected() {
     assert_eq!((world.job(job).state, world.job(job).parts.len()), (JobState::Failed, 0));
 }
 
-/// Lets the hearts find these paths in every instance that a job is about to replace.
-pub(super) fn answer_searches(world: &mut World, paths: Option<&[KeptPath]>) {
-    let jobs = Vec::from_iter(kept_paths::due_searches(&world.state));
-    for job in jobs {
-        let (_, instances) = due_search(&world.state, job).unwrap();
-        let answer = |(id, node)| (id, node, paths.map(<[KeptPath]>::to_vec));
-        let results = instances.into_iter().map(answer).collect();
-        let command = Command::KeepFoundData(KeepFoundData { job, results });
-        world.apply(&command).unwrap();
-    }
-}
-
 /// Runs a job whose search finds `notes.db`, which no report has mentioned.
 fn run_with_database(world: &mut World, command: &Command) {
     let job = begin(world, command, Behaviour::Good);
     serve_until(world, |world| due_search(&world.state, job).is_some() || world.job(job).state.is_final());
-    answer_searches(world, Some(&["notes.db".to_owned().try_into().unwrap()]));
+    world.answer_searches(Some(&["notes.db".to_owned().try_into().unwrap()]));
     serve_until(world, |world| world.job(job).state.is_final());
     assert_eq!(world.job(job).state, JobState::Succeeded);
 }
@@ -156,15 +142,15 @@ fn run(world: &mut World, command: &Command) {
     assert_eq!(world.job(job).state, JobState::Succeeded);
 }
 
-fn unobserved_deployment(world: &mut World, line: &str) -> Command {
-    let request = requests::upload(world, DEFAULT, &manifest("", line, ""));
+fn unobserved_deployment(world: &mut World) -> Command {
+    let request = requests::upload(world, DEFAULT, &manifest("", "", ""));
     requests::derive_unobserved(world, &request)
 }
 
-fn cluster_with_two_releases(line: &str) -> World {
+fn cluster_with_two_releases() -> World {
     let mut world = cluster();
     for _ in 0..2 {
-        let command = unobserved_deployment(&mut world, line);
+        let command = unobserved_deployment(&mut world);
         run(&mut world, &command);
     }
     world
@@ -174,17 +160,17 @@ fn cluster_with_two_releases(line: &str) -> World {
 #[test]
 fn every_change_keeps_a_late_database_once() {
     for change in ["deploy", "restart", "rollback"] {
-        let mut world = cluster_with_two_releases(PLANNED);
+        let mut world = cluster_with_two_releases();
         let id = application(&world, DEFAULT).id;
         let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
         let command = match change {
-            "deploy" => unobserved_deployment(&mut world, PLANNED),
+            "deploy" => unobserved_deployment(&mut world),
             "restart" => Command::Restart(Restart { application: id }),
             _ => Command::Rollback(Rollback { application: id }),
         };
 
         run_with_database(&mut world, &command);
-        let again = unobserved_deployment(&mut world, PLANNED);
+        let again = unobserved_deployment(&mut world);
         run_with_database(&mut world, &again);
 
         assert_eq!(kept_paths(&world), "`notes.db`", "{change}");
@@ -195,13 +181,13 @@ fn every_change_keeps_a_late_database_once() {
 
 #[test]
 fn database_is_kept_on_its_node_after_scaling_to_zero() {
-    let mut world = cluster_with_two_releases(PLANNED);
+    let mut world = cluster_with_two_releases();
     let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
     let node = world.state.instances()[&writer].node;
     let scale = Scale { application: application(&world, DEFAULT).id, quantities: [(type_name("web"), 0)].into() };
     world.apply(&Command::Scale(scale)).unwrap();
     serve_until(&mut world, |world| !world.state.instances().contains_key(&writer));
-    let command = unobserved_deployment(&mut world, PLANNED);
+    let command = unobserved_deployment(&mut world);
 
     run_with_database(&mut world, &command);
 
@@ -211,29 +197,19 @@ fn database_is_kept_on_its_node_after_scaling_to_zero() {
 
 #[test]
 fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
-    let mut world = cluster_with_two_releases(PLANNED);
-    let command = unobserved_deployment(&mut world, PLANNED);
+    let mut world = cluster_with_two_releases();
+    let command = unobserved_deployment(&mut world);
     let job = begin(&mut world, &command, Behaviour::Good);
     serve_until(&mut world, |world| due_search(&world.state, job).is_some());
 
-    answer_searches(&mut world, None);
+    world.answer_searches(None);
 
     assert!(finish_observed(&mut world, job).contains("could not search"));
     assert_eq!(world.job(job).state, JobState::Succeeded);
 }
 
 #[test]
-fn manifest_of_a_user_decides_what_is_kept() {
-    let mut world = cluster_with_two_releases("");
-    let command = unobserved_deployment(&mut world, "");
-
-    run_with_database(&mut world, &command);
-
-    assert_eq!(kept_paths(&world), "");
-}
-
-#[test]
-fn manifest_of_a_user_is_not_observed() {
+fn manifest_without_the_key_is_not_observed() {
     let mut world = cluster();
 
     deploy(&mut world, DEFAULT, &manifest("", "", ""));

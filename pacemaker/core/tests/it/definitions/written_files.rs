@@ -11,12 +11,11 @@ use pacemaker_views::definition::baseline::apply_next;
 use pacemaker_views::definition::dropped_files::CheckedChange;
 use pacemaker_views::kept_paths::written::WrittenFilesRule;
 
-use super::first_start::answer_searches;
 use super::{DEFAULT, application, begin, definition, finish, manifest, requests, serve_until, world_offering};
 use crate::world::{Behaviour, World};
 
-const NEW: &str = "env: {PAASMAKER_PLAN: '2', PAASMAKER_RULES: '3', PAASMAKER_GENERATION: '4'}";
-const OLDER: &str = "env: {PAASMAKER_PLAN: '2', PAASMAKER_RULES: '3'}";
+/// The variables by which format 7 chose the rule.
+const FORMAT_7: &str = "env: {PAASMAKER_PLAN: '2', PAASMAKER_RULES: '3'}";
 
 fn paths(texts: &[&str]) -> Vec<KeptPath> {
     texts.iter().map(|text| KeptPath::try_from((*text).to_owned()).unwrap()).collect()
@@ -50,7 +49,7 @@ fn run_with_files(world: &mut World, command: &Command) {
 
     let rule = WrittenFilesRule::of_job(&world.state, job);
     let found = rule.map(|rule| rule.paths_to_keep(Vec::new(), &written())).unwrap_or_default();
-    answer_searches(world, Some(&found));
+    world.answer_searches(Some(&found));
     assert_eq!(finish(world, job), JobState::Succeeded);
 }
 
@@ -88,17 +87,12 @@ fn question(world: &World, command: &Command, written: &WrittenData) -> Option<S
     checked.question(std::slice::from_ref(written), results.collect()).map(|question| question.text)
 }
 
-/// H2
+/// S5
 #[test]
-fn only_new_applications_keep_their_uploads_and_stop_unless_others_choose_that() {
-    for (web, choice, has_rule) in [
-        (NEW, None, true),
-        (NEW, Some("warn"), false),
-        (OLDER, None, false),
-        (OLDER, Some("keep"), true),
-        ("", None, false),
-        ("", Some("keep"), true),
-    ] {
+fn every_application_keeps_its_uploads_and_stops_unless_it_chooses_a_warning() {
+    for (web, choice, has_rule) in
+        [("", None, true), ("", Some("keep"), true), ("", Some("warn"), false), (FORMAT_7, None, true)]
+    {
         let mut world = cluster(web);
         if let Some(choice) = choice {
             run(&mut world, &set(WRITTEN_FILES, choice));
@@ -114,7 +108,7 @@ fn only_new_applications_keep_their_uploads_and_stop_unless_others_choose_that()
 
 #[test]
 fn change_that_chooses_the_rule_already_keeps_the_files() {
-    let mut world = cluster("");
+    let mut world = cluster("env: {PAASMAKER_WRITTEN_FILES: warn}");
 
     run_with_files(&mut world, &set(WRITTEN_FILES, "keep"));
 
@@ -123,20 +117,20 @@ fn change_that_chooses_the_rule_already_keeps_the_files() {
 
 #[test]
 fn refusal_has_both_commands_and_ends_with_the_decision_to_drop() {
-    let mut world = cluster(NEW);
+    let mut world = cluster("");
     run(&mut world, &set(DISPOSABLE_PATHS, "thumbs"));
 
-    let reason = refusal(&mut world, NEW).unwrap();
+    let reason = refusal(&mut world, "").unwrap();
     run(&mut world, &set(DISPOSABLE_PATHS, "thumbs,settings.ini"));
 
     assert!(reason.contains("`pm keep hello settings.ini`"), "{reason}");
     assert!(reason.contains("`pm env set hello PAASMAKER_DISPOSABLE_PATHS=thumbs,settings.ini`"), "{reason}");
-    assert_eq!(refusal(&mut world, NEW), None);
+    assert_eq!(refusal(&mut world, ""), None);
 }
 
 #[test]
 fn restart_and_change_of_settings_need_a_decision_unless_they_are_the_decision() {
-    let world = cluster(NEW);
+    let world = cluster("");
     let restart = Command::Restart(Restart { application: application(&world, DEFAULT).id });
 
     let commands = [restart, set("COLOR", "blue"), set(DISPOSABLE_PATHS, "settings.ini"), set(WRITTEN_FILES, "warn")];
@@ -147,7 +141,7 @@ fn restart_and_change_of_settings_need_a_decision_unless_they_are_the_decision()
 
 #[test]
 fn advised_commands_do_not_drop_the_uploads_of_an_application_that_only_now_chooses_the_rule() {
-    let world = cluster(OLDER);
+    let world = cluster("env: {PAASMAKER_WRITTEN_FILES: warn}");
 
     let text = question(&world, &set(WRITTEN_FILES, "keep"), &written()).unwrap();
 
@@ -157,7 +151,7 @@ fn advised_commands_do_not_drop_the_uploads_of_an_application_that_only_now_choo
 
 #[test]
 fn keeping_is_not_advised_for_a_file_that_a_link_would_break() {
-    let world = cluster(NEW);
+    let world = cluster("");
     let files = paths(&["config.php"]);
     let written = WrittenData { keepable: Vec::new(), irreplaceable: files.clone(), unlinkable: files };
 
@@ -168,18 +162,18 @@ fn keeping_is_not_advised_for_a_file_that_a_link_would_break() {
 
 #[test]
 fn uploads_of_several_instances_need_a_decision() {
-    let web = format!("{NEW}\n    quantity: 2");
-    let mut world = cluster(&web);
+    let web = "quantity: 2";
+    let mut world = cluster(web);
 
-    let reason = refusal(&mut world, &web).unwrap();
+    let reason = refusal(&mut world, web).unwrap();
 
     assert!(reason.contains("`pm keep hello settings.ini uploads`"), "{reason}");
 }
 
 #[test]
 fn rollback_keeps_what_is_safe_and_does_not_stop_for_the_rest() {
-    let mut world = cluster(NEW);
-    let second = deployment(&mut world, NEW);
+    let mut world = cluster("");
+    let second = deployment(&mut world, "");
     run(&mut world, &second);
     let rollback = requests::rollback(&world, DEFAULT);
 
