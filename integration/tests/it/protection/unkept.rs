@@ -34,7 +34,7 @@ async fn shop_with_key(shop: TestApp) -> Result<(DevProcess, TestApp)> {
 /// F3
 #[tokio::test]
 async fn found_files_are_kept_before_the_point_of_a_harmful_release() -> Result<()> {
-    let mut shop = TestApp::command("shop", "sh start")?;
+    let shop = TestApp::command("shop", "sh start")?;
     let (dev, shop) = shop_with_key(shop).await?;
 
     let deployed = dev.pm(&["deploy", &shop.path().to_string_lossy()]).await?.success()?;
