@@ -17,6 +17,7 @@ mod symfony;
 mod table;
 pub(super) mod unplanned;
 
+use common::manifest::runtime;
 use common::pattern::pattern;
 
 use self::broker::{Broker, BrokerState};
@@ -28,6 +29,7 @@ use crate::draft::cron::{Cron, CronAction};
 use crate::draft::programs::{image_of, program};
 use crate::draft::{Command, Draft, Keys, Process, StopSettings, label};
 use crate::evidence::dockerfile;
+use crate::languages::node::FILE as PACKAGE_FILE;
 
 /// The most queues that a command names. Large applications have about a dozen.
 const QUEUES_MAX: usize = 30;
@@ -201,7 +203,7 @@ pub(super) fn add(survey: &Survey<'_>, queues: Vec<UsedQueue>, draft: &mut Draft
     }
 
     if !has_queue {
-        node::add_scripts_without_queue(survey, draft);
+        add_scripts_without_queue(survey, draft);
     }
     unplanned::warn_about_crontabs(survey, draft);
 }
@@ -348,4 +350,33 @@ fn distinct_queues<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str>
         }
     }
     queues
+}
+
+/// Adds the scripts of a project that has no known queue, without instances.
+fn add_scripts_without_queue(survey: &Survey<'_>, draft: &mut Draft) {
+    if survey.language != runtime::NODE {
+        return;
+    }
+
+    for background in node::scripts(survey, draft).unwrap_or_default() {
+        let name = background.role.name();
+        let command_pattern = background.equivalent_pattern.clone().unwrap_or_default();
+        let runner = declared::adopt(survey, &background, &command_pattern, draft)
+            .or_else(|| declared::find(survey, background.role, &command_pattern, draft));
+        if runner.is_some() {
+            continue;
+        }
+
+        if draft.is_member {
+            draft.notice(format!(
+                "{PACKAGE_FILE}: `{}` does not run, because a member has only one process: add it to the manifest that \
+                 `pm init` writes",
+                background.command
+            ));
+        } else {
+            add_process(&background, name, draft);
+            let doubt = background.doubt.unwrap_or_default();
+            draft.explain(PACKAGE_FILE, format!("`{name}` runs only if you scale it, because {doubt}"));
+        }
+    }
 }

@@ -105,7 +105,7 @@ async fn application_of_each_generation_keeps_its_values_and_data_and_gets_today
         assert_eq!(body(&cluster.dev, name).await?, "1 True", "{output}");
         assert_eq!(cluster.has_cron(name).await?, *had_cron, "{output}");
         assert_eq!(output.contains(PIN), !had_cron, "{output}");
-        assert!(!variables.contains("PAASMAKER_") && !output.contains("PAASMAKER_PLAN"), "{variables}{output}");
+        assert!(!variables.contains("PAASMAKER_PLAN") && !output.contains("PAASMAKER_PLAN"), "{variables}{output}");
     }
     cluster.dev.mark_passed();
     Ok(())

@@ -10,8 +10,8 @@ use super::{RecognitionOptions, recognise};
 
 /// A directory in `tests/platforms`, and strings that must appear in the messages or the manifest.
 const EXPECTED: [(&str, &[&str]); 40] = [
-    ("app-json-every-key", &["`SECRET` has no value", "`db` is a PostgreSQL", "add-on `scheduler`"]),
-    ("app-json-trailing-comma", &["app.json is not valid JSON", "exec node index.js"]),
+    ("app-json-every-key", &["SECRET is a generated secret", "`db` is a PostgreSQL", "add-on `scheduler`"]),
+    ("app-json-trailing-comma", &["app.json is not valid JSON", "Correct the file"]),
     ("app-json-wrong-types", &["exec node index.js"]),
     (
         "divio-dockerfile",

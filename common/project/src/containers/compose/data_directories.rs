@@ -8,7 +8,6 @@ use common::pattern::pattern;
 
 use super::file::ComposeFile;
 use super::mounts::MountEntry;
-use super::own_services::OwnServices;
 use super::product_of;
 use super::service::Service;
 use crate::draft::Draft;
@@ -41,22 +40,6 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
-/// The volumes that the plan for the project's image takes from a compose file; none without a Dockerfile. `name` is
-/// the name of the application.
-pub(crate) fn data_volumes(name: &str, source: &Source<'_>) -> Vec<DataVolume> {
-    if !source.has_anywhere(&dockerfile::built_file(source)) {
-        return Vec::new();
-    }
-    if let Some(services) = OwnServices::find(source, &mut Draft::new(name)) {
-        return services.data_volumes(source);
-    }
-
-    let Some(Ok(file)) = ComposeFile::read_usual(name, source) else {
-        return Vec::new();
-    };
-    own_service(&file, name).map(|service| volumes_of(source, &file, service)).unwrap_or_default()
-}
-
 /// The data directories of a service.
 pub(super) fn volumes_of(source: &Source<'_>, file: &ComposeFile, service: &Service) -> Vec<DataVolume> {
     file.mounts(service)
@@ -67,7 +50,7 @@ pub(super) fn volumes_of(source: &Source<'_>, file: &ComposeFile, service: &Serv
 }
 
 /// The service that runs the image of the application `name`.
-fn own_service<'a>(file: &'a ComposeFile, name: &str) -> Option<&'a Service> {
+pub(super) fn own_service<'a>(file: &'a ComposeFile, name: &str) -> Option<&'a Service> {
     let is_own = |service: &&Service| {
         let is_built = service.is_built() && file.other_directory(service).is_none();
         is_built || product_of(&file.image(service)).eq_ignore_ascii_case(name)

@@ -304,6 +304,24 @@ fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
         .collect()
 }
 
+/// The volumes that the plan for the project's image takes from a compose file; none without a Dockerfile. `name` is
+/// the name of the application.
+pub(crate) fn data_volumes(name: &str, source: &Source<'_>) -> Vec<data_directories::DataVolume> {
+    if !source.has_anywhere(&built_file(source)) {
+        return Vec::new();
+    }
+    if let Some(services) = OwnServices::find(source, &mut Draft::new(name)) {
+        return services.data_volumes(source);
+    }
+
+    let Some(Ok(file)) = ComposeFile::read_usual(name, source) else {
+        return Vec::new();
+    };
+    data_directories::own_service(&file, name)
+        .map(|service| data_directories::volumes_of(source, &file, service))
+        .unwrap_or_default()
+}
+
 /// True for a mount of the project's source.
 fn is_source_mount(mount: &MountEntry<'_>) -> bool {
     if mount.source.is_empty() {

@@ -1,10 +1,9 @@
 //! The scripts of `package.json` that run a worker or a scheduler.
 
-use common::manifest::runtime;
 use serde_json::Value;
 
 use super::broker::Broker;
-use super::{BackgroundProgram, BackgroundRole, Work, add_process, declared};
+use super::{BackgroundProgram, BackgroundRole, Work};
 use crate::draft::Draft;
 use crate::languages::node::{FILE, SCHEDULER_SCRIPTS, WORKER_SCRIPTS, background_script, script, script_words};
 use crate::needs::Survey;
@@ -21,36 +20,7 @@ pub(super) fn find(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Opt
     Some(Work { place: FILE.to_owned(), broker, programs: scripts(survey, draft)? })
 }
 
-/// Adds the scripts of a project that has no known queue, without instances.
-pub(super) fn add_scripts_without_queue(survey: &Survey<'_>, draft: &mut Draft) {
-    if survey.language != runtime::NODE {
-        return;
-    }
-
-    for background in scripts(survey, draft).unwrap_or_default() {
-        let name = background.role.name();
-        let command_pattern = background.equivalent_pattern.clone().unwrap_or_default();
-        let runner = declared::adopt(survey, &background, &command_pattern, draft)
-            .or_else(|| declared::find(survey, background.role, &command_pattern, draft));
-        if runner.is_some() {
-            continue;
-        }
-
-        if draft.is_member {
-            draft.notice(format!(
-                "{FILE}: `{}` does not run, because a member has only one process: add it to the manifest that \
-                 `pm init` writes",
-                background.command
-            ));
-        } else {
-            add_process(&background, name, draft);
-            let doubt = background.doubt.unwrap_or_default();
-            draft.explain(FILE, format!("`{name}` runs only if you scale it, because {doubt}"));
-        }
-    }
-}
-
-fn scripts(survey: &Survey<'_>, draft: &Draft) -> Option<Vec<BackgroundProgram>> {
+pub(super) fn scripts(survey: &Survey<'_>, draft: &Draft) -> Option<Vec<BackgroundProgram>> {
     let package: Value = serde_json::from_str(&survey.source.text(FILE)?).ok()?;
     // The script `start` may run the worker next to the server.
     let started = script_words(&package, vec!["start"]);

@@ -14,7 +14,7 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
     AbandonCronRuns, Act, AdoptProtocol, ApplyContext, Command, CommitPackage, DecideCrons, Deploy, InitializeCluster,
-    Outcome, RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
+    KeepFoundData, Outcome, RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
 };
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::crons::decision::{CronGrant, CronReport, CronResult};
@@ -23,6 +23,7 @@ use pacemaker_core::{State, invariants};
 use pacemaker_views::crons::calls::cron_call;
 use pacemaker_views::crons::planner::CronPlanner;
 use pacemaker_views::crons::views::cron_run;
+use pacemaker_views::kept_paths::due_searches;
 use pacemaker_views::plan::plan;
 
 use crate::generators::{CLUSTER_HOSTNAME, instance_type, node, package, version_spec};
@@ -218,6 +219,10 @@ impl CronWorld {
     /// Applies the instance planner's actions until it has none. There are no instances, so no job has to wait.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100 {
+            for job in Vec::from_iter(due_searches(&self.state)) {
+                self.apply(&Command::KeepFoundData(KeepFoundData { job, results: Vec::new() })).unwrap();
+            }
+
             let reports = NodeReports { elected: self.log_time, ..NodeReports::default() };
             let actions = plan(&self.state, &reports, self.log_time);
             if actions.is_empty() {

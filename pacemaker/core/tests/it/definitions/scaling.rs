@@ -15,6 +15,7 @@ fn with_build() -> String {
 /// Scales when the job of a command has reached a step. Returns how many `web` and `worker` processes run in the end.
 fn scale_during(world: &mut World, command: &Command, step: StepName, behaviour: Behaviour) -> (JobState, [usize; 2]) {
     let job = begin(world, command, behaviour);
+    world.answer_searches(Some(&[]));
     serve_until(world, |world| world.state.job_records()[&job].step() == Some(step));
 
     let quantities = [(type_name("web"), 2), (type_name("worker"), 0)].into();

@@ -11,6 +11,7 @@ use crate::world::{Behaviour, World};
 fn switch(world: &mut World, command: Command) -> bool {
     let command = requests::by_user(world, command);
     let job = begin(world, &command, Behaviour::Good);
+    world.answer_searches(Some(&[]));
     // The world answers `due_pages` within a step, so this reads the record from which the due pages are derived.
     let is_compared = application(world, DEFAULT).page_check.is_some();
     assert_eq!(finish(world, job), JobState::Succeeded);
