@@ -13,6 +13,7 @@ mod filesystem;
 pub(crate) mod locks;
 mod mongodb;
 mod mysql;
+mod obstacles;
 mod parameters;
 mod postgres;
 mod program;

@@ -143,7 +143,7 @@ fn add_from_language(
         files::name_sqlite(&survey, &variables, draft);
     }
     rails::add_databases(&survey, storage, draft);
-    extensions::name(&survey, storage, draft);
+    extensions::add(&survey, storage, draft);
     letter_case::add(&survey, draft);
     port::add(&survey, &variables, draft);
     values::add(&survey, &variables, draft);

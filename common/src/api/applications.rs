@@ -280,6 +280,9 @@ pub struct SuggestedService {
     /// The major version of PostgreSQL for a managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// The extensions of PostgreSQL, as in a manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 /// A request to build the current version again.
@@ -441,6 +444,9 @@ pub struct ServiceView {
     pub server: Option<ApplicationName>,
     /// The version of its managed server, if that runs a toolchain.
     pub version: Option<String>,
+    /// The extensions of PostgreSQL that the application requests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
     /// The settings that the current release gives its managed server.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
@@ -758,6 +764,12 @@ impl ApplicationView {
 impl From<&crate::application::ServiceSpec> for SuggestedService {
     fn from(spec: &crate::application::ServiceSpec) -> Self {
         let env = spec.env.iter().filter_map(|(name, template)| Some((name.parse().ok()?, template.clone())));
-        Self { name: spec.name.clone(), plugin: spec.plugin.clone(), env: env.collect(), version: spec.version }
+        Self {
+            name: spec.name.clone(),
+            plugin: spec.plugin.clone(),
+            env: env.collect(),
+            version: spec.version,
+            extensions: spec.extensions.clone(),
+        }
     }
 }

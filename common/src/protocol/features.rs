@@ -44,6 +44,7 @@ features! {
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
+        FailedServices: "failing a job whose services cannot be provided",
         OnePlan: "one plan for all applications",
     ],
 }

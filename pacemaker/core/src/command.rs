@@ -160,7 +160,7 @@ commands! {
     routes::rules { ChangeRule }
     scaling::autoscale { Autoscale }
     scaling::scale { Scale }
-    services { RecordServices }
+    services { RecordServices, FailServices }
     services::attached { AddService, AttachService }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
     services::offers { ChangeOffer }

@@ -18,15 +18,18 @@ mod shared_directories;
 use common::application::{PARAMETERS, ServiceSpec};
 use common::assignment::{ServiceCredentials, directory_name};
 use common::id::{JobId, ServiceName};
-use common::job::{JobKind, StepName};
+use common::job::{JobFailure, JobKind, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::backups::final_backups::{inherit_final_backups, keep_final_backups};
 use crate::data::standbys::postgres;
+use crate::jobs::lifecycle::end_and_undo;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records that providers have done the work that a job waited for.
@@ -63,6 +66,40 @@ impl LogCommand for RecordServices {
             }
         }
 
+        Ok(Outcome::Done)
+    }
+}
+
+/// Fails a job that waits for a service which the cluster cannot provide.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailServices {
+    /// The job.
+    pub job: JobId,
+    /// The cause, and what to do about it.
+    pub reason: String,
+}
+
+impl LogCommand for FailServices {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::FailedServices)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let is_waiting = change
+            .state
+            .jobs
+            .get(&self.job)
+            .is_some_and(|record| record.step() == Some(StepName::Services) && record.job.kind != JobKind::Delete);
+        if !is_waiting {
+            return Err(stale(format!("job {} is not waiting for services", self.job)));
+        }
+
+        let failure = JobFailure::new(StepName::Services, "service_unavailable", truncate_message(&self.reason));
+        end_and_undo(change, self.job, Some(failure));
         Ok(Outcome::Done)
     }
 }

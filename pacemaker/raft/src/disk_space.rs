@@ -109,6 +109,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::DeleteService(_)
         | Command::RemoveServer(_)
         | Command::RecordServices(_)
+        | Command::FailServices(_)
         | Command::RecordCleanup(_)
         | Command::DeleteBackup(_)
         | Command::ExpireFinalBackups(_)

@@ -13,9 +13,10 @@ use common::application::ServiceSpec;
 use common::assignment::{ServiceCredentials, with_provider};
 use common::credentials;
 use common::id::{ApplicationId, Generation, JobId, ServiceName};
+use common::protocol::Feature;
 use host::Backoff;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, RecordServices};
+use pacemaker_core::command::{AbortJob, Command, FailServices, RecordServices};
 use pacemaker_core::lookups::credentials::all_credentials;
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
@@ -29,6 +30,7 @@ use pacemaker_views::services::{ServiceGoal, ServiceWork, renewal, service_work,
 use serde_json::{Map, Value};
 
 use super::cleanup::{BACKOFF, clean_up};
+use super::obstacles::{MissingExtension, PermanentError, ServerAttempts};
 use super::renewal::renew;
 use super::servers::ManagedService;
 use super::term_proposer::TermProposer;
@@ -67,7 +69,7 @@ pub(crate) enum ServiceTaskKey {
 #[derive(Debug)]
 pub(crate) enum ServiceTask {
     /// Create or delete what a job waits for.
-    Job(ServiceWork, LoggedProgress),
+    Job(ServiceWork, JobProgress),
     /// Remove a service or its old passwords. Remembers the delays between attempts.
     Cleanup(ServiceCleanup, Backoff),
     /// Give an application the new addresses of its servers.
@@ -77,13 +79,15 @@ pub(crate) enum ServiceTask {
 /// A position in the log of each job.
 type Offsets = BTreeMap<JobId, u64>;
 
-/// The progress that the log of a waiting job already has.
+/// What was logged and tried for a waiting job.
 #[derive(Debug, Default)]
-pub(crate) struct LoggedProgress {
+pub(crate) struct JobProgress {
     /// The last reason for waiting; none before the first attempt.
     reason: Option<String>,
     /// The jobs that start new servers for the waiting job, with the bytes that were copied from their logs.
     copied: Offsets,
+    /// The attempts for the managed server of each service.
+    attempts: BTreeMap<ServiceName, ServerAttempts>,
 }
 
 impl Duty for ServiceDuty {
@@ -109,7 +113,7 @@ impl Duty for ServiceDuty {
         });
         let jobs = service_work(state, handled)
             .into_iter()
-            .map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, LoggedProgress::default())));
+            .map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, JobProgress::default())));
 
         renewals.chain(cleanups).chain(jobs).collect()
     }
@@ -134,7 +138,7 @@ impl ServiceDuty {
     }
 
     /// Creates or deletes a job's services, and records it.
-    async fn complete_job(&self, work: &ServiceWork, logged: &mut LoggedProgress) -> AttemptOutcome {
+    async fn complete_job(&self, work: &ServiceWork, logged: &mut JobProgress) -> AttemptOutcome {
         let job = work.job;
         if logged.reason.is_none() && work.goal == ServiceGoal::Present {
             self.report_unused(work).await;
@@ -148,7 +152,7 @@ impl ServiceDuty {
             biased;
             // An aborted job's work must not undo what a later job has done.
             () = self.context.replica.wait_for(has_ended) => return AttemptOutcome::Done,
-            result = self.execute(work) => result,
+            result = self.execute(work, &mut logged.attempts) => result,
         };
         if let Err(error) = self.copy_server_logs(work, &mut logged.copied).await {
             tracing::warn!(%job, %error, "could not show the progress of a new server");
@@ -158,6 +162,9 @@ impl ServiceDuty {
             Ok(credentials) => credentials,
             Err(error) => {
                 let message = error.to_string();
+                if PermanentError::is_in(&error) && self.fail_job(job, &message).await {
+                    return AttemptOutcome::Done;
+                }
                 if message != *logged_reason {
                     tracing::info!(%job, %error, "could not prepare the services of an application: trying again");
                     self.logs.add_line(job, &format!("waiting: {message}\n")).await;
@@ -182,6 +189,21 @@ impl ServiceDuty {
             }
         }
         AttemptOutcome::Done
+    }
+
+    /// Ends a job that would otherwise wait for a person. False if the job has not ended.
+    async fn fail_job(&self, job: JobId, reason: &str) -> bool {
+        if self.context.read(|state| state.supports(Feature::FailedServices)) {
+            let command = Command::FailServices(FailServices { job, reason: reason.to_owned() });
+            return matches!(self.proposer.propose(command).await, Ok(Ok(_)));
+        }
+
+        // Upgrade from format 7: its pacemakers can only abort the job.
+        let is_aborted = matches!(self.proposer.propose(Command::AbortJob(AbortJob { job })).await, Ok(Ok(_)));
+        if is_aborted {
+            self.logs.add_line(job, &format!("aborted: {reason}\n")).await;
+        }
+        is_aborted
     }
 
     /// Shows the downloads and notices of new servers in the job that waits for them.
@@ -280,13 +302,17 @@ impl ServiceDuty {
         }
     }
 
-    async fn execute(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
+    async fn execute(
+        &self,
+        work: &ServiceWork,
+        attempts: &mut BTreeMap<ServiceName, ServerAttempts>,
+    ) -> io::Result<ServiceCredentials> {
         let replica = &self.context.replica;
         let sealer = &self.context.sealer;
         let mut credentials = ServiceCredentials::new();
         for service in &work.services {
-            let name_service =
-                |error: io::Error| io::Error::new(error.kind(), format!("service `{}`: {error}", service.name));
+            let name_service = |error: io::Error| with_service_name(&error, &service.name);
+            let server_attempts = attempts.entry(service.name.clone()).or_default();
             let managed = ManagedService { replica, sealer, owner: work.application, service };
             // An administrator may have corrected the offer in the meantime.
             let source = replica.read(|state| service_kinds::source_of(state, work.application, service));
@@ -305,6 +331,7 @@ impl ServiceDuty {
                     continue;
                 }
                 (Source::Own(kind), ServiceGoal::Present) => {
+                    server_attempts.check(&managed, kind).map_err(name_service)?;
                     Some(managed.find(kind, &self.proposer).await.map_err(name_service)?)
                 }
                 (Source::Offered(offer), _) => Some(offer),
@@ -327,7 +354,16 @@ impl ServiceDuty {
             let provider = provider(&request).map_err(name_service)?;
             match work.goal {
                 ServiceGoal::Present => {
-                    let mut new_credentials = with_timeout(provider.create(request)).await.map_err(name_service)?;
+                    let mut new_credentials = match with_timeout(provider.create(request)).await {
+                        Ok(created) => created,
+                        Err(error) => {
+                            let error = match error.downcast::<MissingExtension>() {
+                                Ok(missing) => server_attempts.fetch(&managed, &missing, &self.proposer).await,
+                                Err(error) => error,
+                            };
+                            return Err(name_service(error));
+                        }
+                    };
                     if has_secrets {
                         seal(&mut new_credentials, sealer);
                     }
@@ -361,6 +397,12 @@ impl ServiceDuty {
         }
         Ok(copy)
     }
+}
+
+/// Puts the name of a service before the message of an error. A permanent error stays permanent.
+fn with_service_name(error: &io::Error, service: &ServiceName) -> io::Error {
+    let message = format!("service `{service}`: {error}");
+    if PermanentError::is_in(error) { PermanentError(message).into() } else { io::Error::new(error.kind(), message) }
 }
 
 /// Notices about variables of services that refer to unknown credentials. Such a reference is probably a typing

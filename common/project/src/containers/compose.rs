@@ -33,7 +33,7 @@ use common::manifest::tree::Node;
 use common::pattern::{capture, pattern};
 
 use crate::containers::docker::{DEFAULT_PORT, with_port};
-use crate::draft::database::Database;
+use crate::draft::database::{Database, RequiredExtension, require_extension};
 use crate::draft::{Draft, PendingWorkers, Process, Program, WEB};
 use crate::evidence::dockerfile::choice::has_word;
 use crate::source::Source;
@@ -253,13 +253,14 @@ fn add_other_images(
             database.set(DIVIO_URL, "{url}");
             database.is_used = true;
         }
-        if ["postgis", "pgvector"].contains(&product) {
-            draft.warn(format!(
-                "{reason}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"
-            ));
-        }
 
         draft.databases.push(database);
+        let extension = match product {
+            "postgis" => "postgis",
+            "pgvector" => "vector",
+            _ => continue,
+        };
+        require_extension(&RequiredExtension { name: extension, service: name, place: reason }, source.existing, draft);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Databases that a project's files reference, which become services of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, POSTGRES_VERSIONS, REDIS, server};
 use common::manifest::variable_name;
@@ -9,6 +9,8 @@ use common::suggestions::SERVICES_MAX;
 
 use super::{Draft, label};
 use crate::source::Source;
+use crate::source::existing::ExistingApplication;
+use crate::source::pins::PlanRecord;
 
 /// The endings of variables that belong to a host's variable, and their credentials. Longer endings come first.
 pub(crate) const PARTS: [(&str, &str); 10] = [
@@ -34,6 +36,8 @@ pub(crate) struct Database {
     pub(crate) env: BTreeMap<String, String>,
     /// The major version of PostgreSQL, if the project names one.
     pub(crate) version: Option<u32>,
+    /// The extensions of PostgreSQL that the project needs.
+    pub(crate) extensions: BTreeSet<&'static str>,
     /// False if the file does not show that the application uses it.
     pub(crate) is_used: bool,
     /// The file that it comes from.
@@ -47,6 +51,7 @@ impl Database {
             plugin,
             env: BTreeMap::new(),
             version: None,
+            extensions: BTreeSet::new(),
             is_used: true,
             reason: reason.to_owned(),
         }
@@ -155,6 +160,37 @@ impl Database {
             _ => format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}"),
         }
     }
+}
+
+/// An extension of PostgreSQL that a project needs.
+pub(crate) struct RequiredExtension<'a> {
+    pub(crate) name: &'static str,
+    /// The name of the database.
+    pub(crate) service: &'a str,
+    /// The file that shows the need.
+    pub(crate) place: &'a str,
+}
+
+/// Adds an extension to a new database. Only its owner changes an existing database, so that gets a warning instead.
+pub(crate) fn require_extension(extension: &RequiredExtension<'_>, existing: &ExistingApplication, draft: &mut Draft) {
+    let RequiredExtension { name, service, place } = *extension;
+    if existing.extensions.contains(name) {
+        return;
+    }
+
+    let existing_service = existing.services.get(POSTGRES);
+    // Upgrade from format 7: its pacemakers refuse a suggested service with extensions.
+    let can_add = existing_service.is_none() && existing.record != PlanRecord::Format7;
+    if can_add && let Some(database) = draft.databases.iter_mut().find(|database| database.name == service) {
+        database.extensions.insert(name);
+        return;
+    }
+
+    let service = existing_service.cloned().unwrap_or_else(|| label(service));
+    draft.warn(format!(
+        "{place}: `{service}` needs the extension `{name}`: `pm service create APP {service} --extension {name}` \
+         adds it"
+    ));
 }
 
 /// Leaves out databases that would do harm, and gives the others the names of services.

@@ -108,6 +108,7 @@ impl Draft {
             match self.databases.iter_mut().find(|other| other.plugin == database.plugin) {
                 Some(existing) => {
                     existing.env.extend(database.env);
+                    existing.extensions.extend(database.extensions);
                     existing.is_used = true;
                 }
                 None => self.databases.push(database),

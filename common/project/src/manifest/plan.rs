@@ -59,6 +59,10 @@ fn concluded_items(draft: &Draft) -> Vec<PlanItem> {
         let version = String::from_iter(database.version.map(|major| format!(" {major}")));
         let text = format!("`{}` is a {title}{version}", database.name);
         conclude(PlanTopic::Database, &database.reason, text);
+        for extension in &database.extensions {
+            let text = format!("`{}` has the extension `{extension}`", database.name);
+            conclude(PlanTopic::Database, &database.reason, text);
+        }
     }
 
     for (path, reason) in &draft.keep {

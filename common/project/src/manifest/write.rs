@@ -162,10 +162,14 @@ fn write_services(text: &mut String, draft: &Draft) -> fmt::Result {
     if !draft.databases.is_empty() {
         writeln!(text, "{SERVICES_KEY}:   # their variables replace those with the same names above")?;
     }
-    for Database { name, plugin, env, reason, version, .. } in &draft.databases {
+    for Database { name, plugin, env, reason, version, extensions, .. } in &draft.databases {
         writeln!(text, "  - name: {}   # {reason}\n    plugin: {plugin}", quoted(name))?;
         if let Some(version) = version {
             writeln!(text, "    version: {version}")?;
+        }
+        if !extensions.is_empty() {
+            let names: Vec<&str> = extensions.iter().copied().collect();
+            writeln!(text, "    extensions: [{}]", names.join(", "))?;
         }
         write_variables(text, "    ", env)?;
     }

@@ -20,6 +20,8 @@ pub struct ExistingApplication {
     pub types: BTreeMap<String, ExistingType>,
     /// The names of its services.
     pub databases: BTreeSet<String>,
+    /// The extensions of its PostgreSQL databases.
+    pub extensions: BTreeSet<String>,
     /// The variables that its services set.
     pub service_variables: BTreeSet<String>,
     /// The launch command that a user has set for `web`. It counts if no file of the project names a program.

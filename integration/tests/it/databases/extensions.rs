@@ -8,7 +8,7 @@ use testing::need;
 
 use super::addresses::database_url;
 use super::writer::query;
-use super::{POSTGRES, application, deploy_until_it_waits, piped};
+use super::{POSTGRES, application, piped};
 use crate::support::deploy;
 
 /// Uses `earthdistance`, which ships with PostgreSQL but is not trusted.
@@ -24,7 +24,7 @@ fn shop(extensions: &str) -> Result<TestApp> {
 
 #[tokio::test]
 async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Result<()> {
-    let programs = need::POSTGRES.path();
+    testing::require(&[need::POSTGRES]);
     let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &shop("pg_trgm")?).await?;
 
@@ -46,9 +46,23 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     let dangerous = shop("file_fdw")?;
     let validated = dev.pm(&["validate", dangerous.argument()?]).await?;
     assert_ne!(validated.code, Some(0));
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn deployment_does_not_wait_for_an_extension_that_the_cluster_cannot_get() -> Result<()> {
+    let programs = need::POSTGRES.path();
+    let dev = DevProcess::start_isolated().await?;
+    deploy(&dev, &shop("pg_trgm")?).await?;
+
     if !programs.join("../lib/vector.so").exists() {
-        deploy_until_it_waits(&dev, &shop("vector")?, "-pgvector` there").await?;
+        let vector = shop("vector")?;
+        let failed = dev.pm(&["deploy", vector.argument()?]).await?.failure()?;
+        assert!(failed.stderr.contains("-pgvector`"), "{}", failed.stderr);
     }
+
+    deploy(&dev, &shop("pg_trgm, cube")?).await?;
     dev.mark_passed();
     Ok(())
 }

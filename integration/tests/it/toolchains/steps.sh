@@ -205,9 +205,6 @@ database_of_the_node() {
 
 postgis_is_added() {
     with_database shop ', extensions: [postgis]'
-    job=$(pm deploy --detach shop | grep -oP '^Job \K\d+')
-    until { timeout 2 "$PM" job follow "$job" 2>&1 || true; } | grep -F '`pm service upgrade` with `--to 18`'; do pause; done
-    pm service upgrade shop db --to 18 --yes
-    pm job follow "$job"
+    pm deploy shop | has 'is getting a toolchain with the extensions'
     equal "$(sql shop 'select st_distance(st_point(0, 0), st_point(3, 4))')" 5
 }

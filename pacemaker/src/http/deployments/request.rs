@@ -8,6 +8,7 @@ use common::api::applications::{Observation, SuggestedService};
 use common::api::settings::SettingChange;
 use common::digest::Digest;
 use common::id::WorkspaceStub;
+use common::manifest::extensions::EXTENSIONS;
 use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES};
 use common::plan::PlanItem;
 use common::secret::{MASK, texts_to_mask};
@@ -163,6 +164,14 @@ fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {
             "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
         );
         return Err(Failure::bad_request("limit_exceeded", reason));
+    }
+
+    let is_allowed = |names: &[String]| {
+        names.len() <= EXTENSIONS.len() && names.iter().all(|name| EXTENSIONS.contains(&name.as_str()))
+    };
+    if !suggested.iter().all(|service| is_allowed(&service.extensions)) {
+        let reason = format!("A service can only have these extensions: {}.", EXTENSIONS.join(", "));
+        return Err(Failure::bad_request("service_invalid", reason));
     }
     Ok(())
 }

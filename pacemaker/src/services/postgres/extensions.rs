@@ -6,9 +6,11 @@ use common::manifest::extensions::{EXTENSIONS, package};
 use common::toolchain;
 use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
+use tokio_postgres::error::{DbError, Severity};
 
 use super::{ServiceRequest, connect_to, io_error};
 use crate::services::account::Account;
+use crate::services::obstacles::{MissingExtension, PermanentError};
 
 /// A query for the server's major version, whether an extension is installed, and whether the owner of a database may
 /// create it. The last column is null if the machine lacks the extension.
@@ -117,10 +119,7 @@ pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Resu
 
     let client = connect_to(database, request).await?;
     for extension in &request.service.extensions {
-        create_one(&client, request, database, extension).await.map_err(|error| {
-            let reason = format!("could not create the extension `{extension}`: {error}");
-            io::Error::new(error.kind(), reason)
-        })?;
+        create_one(&client, request, database, extension).await?;
     }
     Ok(())
 }
@@ -133,37 +132,43 @@ async fn has_toolchain(client: &Client) -> io::Result<bool> {
 }
 
 async fn create_one(client: &Client, request: &ServiceRequest, database: &str, extension: &str) -> io::Result<()> {
+    let fail = |reason: &str| {
+        io::Error::from(PermanentError(format!("could not create the extension `{extension}`: {reason}")))
+    };
+
     let info = client.query_one(INFO_QUERY, &[&extension]).await.map_err(|error| io_error(&error))?;
     let major = info.get::<_, i32>(0).unsigned_abs();
     // Clients of the API can send any name, but only listed names may become part of a statement.
-    let package = package(extension, major).ok_or_else(|| io::Error::other("manifests may not request it"))?;
+    let package = package(extension, major).ok_or_else(|| fail("manifests may not request it"))?;
     let is_installed: bool = info.get(1);
     if is_installed {
         return Ok(());
     }
 
     let Some(is_trusted) = info.get::<_, Option<bool>>(2) else {
-        let reason = if request.is_managed && has_toolchain(client).await? {
-            format!(
-                "the server's toolchain lacks it: run `pm service upgrade` with `--to {major}`, which fetches \
-                 one that has it"
-            )
-        } else {
-            format!("the server's machine lacks it: run `apt-get install {package}` there")
-        };
-        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
+        if !request.is_managed {
+            return Err(fail(&format!(
+                "the shared server lacks it: its administrator must run `apt-get install {package}` on its machine"
+            )));
+        }
+        let has_toolchain = has_toolchain(client).await?;
+        return Err(io::Error::other(MissingExtension { name: extension.to_owned(), major, package, has_toolchain }));
     };
 
     let create = format!("CREATE EXTENSION IF NOT EXISTS \"{extension}\" SCHEMA public CASCADE");
+    let refused =
+        |reason: &str| fail(&format!("{reason}: a superuser must run `{create}` in the database `{database}`"));
+    // A lost connection or a shutdown of the server is worth another attempt.
+    let classify = |error: tokio_postgres::Error| {
+        let is_refusal = matches!(error.as_db_error().and_then(DbError::parsed_severity), Some(Severity::Error));
+        if is_refusal { refused(&io_error(&error).to_string()) } else { io_error(&error) }
+    };
+
     if is_trusted {
         let as_owner = format!("BEGIN; SET LOCAL ROLE \"{database}\"; {create}; COMMIT");
-        return client.batch_execute(&as_owner).await.map_err(|error| io_error(&error));
+        return client.batch_execute(&as_owner).await.map_err(classify);
     }
 
-    let refused = |reason: &str| {
-        let reason = format!("{reason}: a superuser must run `{create}` in the database `{database}`");
-        io::Error::new(io::ErrorKind::PermissionDenied, reason)
-    };
     // The script of an untrusted extension runs as a superuser, and may call functions that the application has put
     // into the database.
     let has_code: bool = client.query_one(HAS_OWN_CODE, &[]).await.map_err(|error| io_error(&error))?.get(0);
@@ -172,5 +177,5 @@ async fn create_one(client: &Client, request: &ServiceRequest, database: &str, e
         return Err(refused("on a shared server, this is only done for a new database"));
     }
 
-    client.batch_execute(&create).await.map_err(|error| refused(&io_error(&error).to_string()))
+    client.batch_execute(&create).await.map_err(classify)
 }

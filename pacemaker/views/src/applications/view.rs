@@ -207,6 +207,7 @@ fn services_of(state: &State, application: &Application) -> Vec<ServiceView> {
         };
 
         let is_used = used_services.iter().any(|used| used.name == service.name && used.plugin == service.plugin);
+        let requested = used_services.iter().chain(&application.attached).find(|spec| spec.name == service.name);
         let displaced = replaced::displaced_data(state, application, &service.name);
 
         ServiceView {
@@ -217,6 +218,7 @@ fn services_of(state: &State, application: &Application) -> Vec<ServiceView> {
             missing,
             server: server.map(|server| server.name.clone()),
             version: server.and_then(|server| Some(servers::live_toolchain(server)?.version.clone())),
+            extensions: requested.map(|spec| spec.extensions.clone()).unwrap_or_default(),
             settings: server
                 .and_then(|_| application.current_version())
                 .map(|version| settings::written_settings(version, &service.name))

@@ -285,8 +285,8 @@ fn export_cron(key: &CronKey, spec: &CronSpec) -> NewCron {
 
 fn export_service(service: &ServiceSpec) -> ServiceDocument {
     // The version only applies to a new server.
-    let SuggestedService { plugin, env, .. } = service.into();
-    ServiceDocument { plugin, env, extensions: service.extensions.clone() }
+    let SuggestedService { plugin, env, extensions, .. } = service.into();
+    ServiceDocument { plugin, env, extensions }
 }
 
 /// The plain values, and the names of the secrets.

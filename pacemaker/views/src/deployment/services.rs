@@ -22,18 +22,20 @@ use crate::services;
 pub(super) fn add_services(draft: &mut Draft<'_>) {
     let missing: Vec<_> =
         draft.request.options.suggested_services.iter().filter(|service| lacks_service(draft, service)).collect();
-    for SuggestedService { name, plugin, env, version } in missing {
+    for SuggestedService { name, plugin, env, version, extensions } in missing {
         let title = service::database(plugin.as_str()).map_or(plugin.as_str(), |database| database.title);
         let plugin = managed_plugin_of_queue(draft, name, plugin).unwrap_or_else(|| plugin.clone());
         let mut service = ServiceSpec::new(name.clone(), plugin.clone());
         service.env = env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
         service.version = *version;
+        service.extensions.clone_from(extensions);
 
         let has_run = draft.application.current.is_some() || draft.application.previous.is_some();
         let message = if has_run {
+            let flags: String = extensions.iter().flat_map(|extension| [" --extension ", extension.as_str()]).collect();
             format!(
                 "the project's files name a {title}, which this application does not have: \
-                 `pm service create {} {name} --plugin {plugin}` adds an empty one",
+                 `pm service create {} {name} --plugin {plugin}{flags}` adds an empty one",
                 draft.application_argument()
             )
         } else if let Err(rejection) = check_offered_service(draft.state, &draft.request.workspace, None, &service) {

@@ -59,6 +59,7 @@ pub(super) async fn fetch_variables(
 fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut ExistingApplication) {
     existing.services = view.used_services().rev().map(|service| (service.plugin, service.name)).collect();
     existing.databases = view.used_services().map(|service| service.name).collect();
+    existing.extensions = view.services.iter().flat_map(|service| service.extensions.clone()).collect();
 
     let release = view.current.or(view.previous);
     let releases = view.versions.iter().filter(|version| Some(version.number) == release);

@@ -1,6 +1,9 @@
 //! The hosts, packages and extensions that a project needs in production, but that none of its files declares.
 
-use super::{check, django};
+use project::ExistingApplication;
+use project::pins::PlanRecord;
+
+use super::{assert_has, check, django, plan_for};
 
 const RAILS: (&str, &str) = ("bin/rails", "");
 
@@ -32,7 +35,19 @@ fn package_for_postgis_names_the_extension() {
         ("config/database.yml", "production:\n  adapter: postgis\n"),
     ];
 
-    check(&files, &["Gemfile: the database needs the extension `postgis`"]);
+    check(&files, &["extensions: [postgis]", "`db` has the extension `postgis`", "!--extension"]);
+
+    let advice = "`pm service create APP db --extension postgis`";
+    // Upgrade from format 7: its pacemakers refuse the extensions of a suggested service.
+    let format_7 = ExistingApplication { record: PlanRecord::Format7, ..ExistingApplication::default() };
+    assert_has(&plan_for(&files, &format_7), &[advice, "!extensions: ["]);
+
+    let mut existing = ExistingApplication::default();
+    existing.services.insert("paasmaker.service.postgres".to_owned(), "db".to_owned());
+    assert_has(&plan_for(&files, &existing), &[advice, "!extensions: ["]);
+
+    existing.extensions.insert("postgis".to_owned());
+    assert_has(&plan_for(&files, &existing), &["!--extension"]);
 }
 
 #[test]

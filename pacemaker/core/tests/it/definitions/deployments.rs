@@ -51,6 +51,7 @@ fn with_database(world: &mut World, manifest: &str) -> DeploymentRequest {
         plugin: POSTGRES.parse().unwrap(),
         env: [].into(),
         version: None,
+        extensions: Vec::new(),
     });
     request
 }

@@ -98,6 +98,7 @@ fn queue_gets_a_managed_redis_although_one_is_offered() {
         plugin: REDIS.parse().unwrap(),
         env: [].into(),
         version: None,
+        extensions: Vec::new(),
     });
 
     run(&mut world, |world| requests::derive(world, &request));
