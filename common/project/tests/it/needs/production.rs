@@ -37,7 +37,7 @@ fn package_for_postgis_names_the_extension() {
 
     check(&files, &["extensions: [postgis]", "`db` has the extension `postgis`", "!--extension"]);
 
-    let advice = "`pm service create APP db --extension postgis`";
+    let advice = " db --extension postgis` adds it";
     // Upgrade from format 7: its pacemakers refuse the extensions of a suggested service.
     let format_7 = ExistingApplication { record: PlanRecord::Format7, ..ExistingApplication::default() };
     assert_has(&plan_for(&files, &format_7), &[advice, "!extensions: ["]);
