@@ -60,12 +60,14 @@ impl Comparison {
             .chain(plan.added_paths.iter().filter_map(|path| path.path().to_str()))
             .collect();
 
+        let is_shared_type = |name: &str| running.has_type(name) && next.has_type(name);
         let matters = |subject: &Subject| match subject {
             // A site or an image has no language, and then its types differ too, or only its build.
             Subject::Language => running.has(subject) && next.has(subject),
-            Subject::Crons(name) | Subject::Volumes(name) => running.has_type(name) && next.has_type(name),
+            Subject::Crons(name) | Subject::Volumes(name) => is_shared_type(name),
+            Subject::Variable(key) if key.split_once('/').is_some_and(|(name, _)| !is_shared_type(name)) => false,
             Subject::KeptPath(path) => !is_added(path, &plan.added_paths),
-            Subject::Variable(_) => running.names_data(subject, &data_paths) || next.names_data(subject, &data_paths),
+            Subject::Variable(_) => running.is_binding(subject, &data_paths) || next.is_binding(subject, &data_paths),
             Subject::Type(_) | Subject::Release | Subject::Uploads => true,
         };
         let mut differences: Vec<Subject> = subjects
@@ -115,9 +117,9 @@ impl Comparison {
         self.differences.iter().filter_map(pin_of).collect()
     }
 
-    /// The pins that a new preview takes over from its original. It has nothing to lose, and no owner to ask, so it
+    /// The pins that a preview takes over from its original or its last release. It has nothing to lose, and no owner to ask, so it
     /// follows the project where the original would need a decision.
-    pub fn inherited_pins(&self) -> Vec<Pin> {
+    pub fn pins_of_preview(&self) -> Vec<Pin> {
         let recorded = self.running.record().map(recorded_pins).unwrap_or_default();
         let mut pins = self.pins(&Baseline::Known(recorded));
         pins.retain(|pin| !pin.needs_decision);

@@ -33,8 +33,8 @@ pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Octets> = Endpoint::get(
 pub struct RunningPlan {
     /// The text of the release's manifest.
     pub manifest: Option<String>,
-    /// True if the release is that of a new preview's original, whose source cannot be downloaded through the preview.
-    pub is_inherited: bool,
+    /// True for a preview. Until it has run, the release is that of its original, whose source it cannot download.
+    pub is_preview: bool,
     /// The paths that the release keeps because its plan or its manifest named them.
     pub planned_paths: Vec<KeptPath>,
     /// The paths that stay kept with any plan, because a user or the cluster has added them.

@@ -204,9 +204,9 @@ impl ApproachArguments {
         }
     }
 
-    /// Drops `--dockerfile`.
-    pub(crate) fn forget_dockerfile(&mut self) {
-        self.dockerfile = None;
+    /// The same project without the flags of this deployment.
+    pub(crate) fn without_choices(&self) -> Self {
+        Self { member: self.member.clone(), ..Self::default() }
     }
 
     /// Refuses `--dockerfile=PATH` where it has no effect. Scripts may pass the flag without a path, so that only

@@ -1,5 +1,7 @@
 //! Gives a draft the running values that pins keep.
 
+use std::collections::BTreeMap;
+
 use common::application::keep::KeptPath;
 use common::toolchain::Tool;
 use serde_json::Value;
@@ -26,7 +28,13 @@ pub(crate) fn apply(draft: &mut Draft, pins: &[Pin]) {
             Subject::Uploads => {}
             Subject::Variable(name) => restore_variable(draft, name, running),
         }
-        draft.notice(pin.describe());
+
+        // Tasks may wait for a type that does not run, so that pin is printed by every deployment.
+        if matches!(pin.subject, Subject::Type(_)) && running.is_none() {
+            draft.warn(pin.describe());
+        } else {
+            draft.notice(pin.describe());
+        }
     }
 }
 
@@ -59,11 +67,15 @@ fn restore_language(draft: &mut Draft, running: &Value) {
 fn restore_type(draft: &mut Draft, name: &str, running: Option<&Value>) {
     let Some(running) = running else {
         draft.processes.retain(|process| process.name != name);
+        let is_about_type = |text: &str| text.contains(&format!("`{name}`")) || text.contains(&format!(" {name}=1"));
+        draft.conclusions.retain(|conclusion| !is_about_type(&conclusion.text));
+        draft.warnings.retain(|warning| warning.starts_with("pinned: ") || !is_about_type(warning));
         return;
     };
     if draft.processes.iter().all(|process| process.name != name) {
         let restored = with_language(draft, running.clone());
         draft.pinned_types.push(restored);
+        draft.explain(REASON, format!("`{name}` runs as before"));
         return;
     }
 
@@ -126,10 +138,17 @@ fn restore_kept_path(draft: &mut Draft, path: &str, running: Option<&Value>) {
     }
 }
 
-fn restore_variable(draft: &mut Draft, name: &str, running: Option<&Value>) {
+fn restore_variable(draft: &mut Draft, key: &str, running: Option<&Value>) {
+    let name = key.rsplit('/').next().unwrap_or(key);
     let line_start = format!("{name} is `");
     draft.conclusions.retain(|conclusion| !conclusion.text.starts_with(&line_start));
 
-    draft.env.remove(name);
-    draft.env.extend(running.and_then(Value::as_str).map(|value| (name.to_owned(), value.to_owned())));
+    let restore = |env: &mut BTreeMap<String, String>| {
+        env.remove(name);
+        env.extend(running.and_then(Value::as_str).map(|value| (name.to_owned(), value.to_owned())));
+    };
+    match key.split_once('/') {
+        Some((type_name, _)) => with_process(draft, type_name, |process| restore(&mut process.env)),
+        None => restore(&mut draft.env),
+    }
 }

@@ -76,6 +76,9 @@ impl Outline {
         for instance_type in list(manifest, "/instances") {
             let name = text(instance_type, "/name");
             add(Subject::Type(name.to_owned()), Some(instance_type));
+            for (variable, value) in instance_type.get("env").and_then(Value::as_object).into_iter().flatten() {
+                add(Subject::Variable(format!("{name}/{variable}")), Some(value));
+            }
             add(Subject::Crons(name.to_owned()), crons_with_variables(instance_type).as_ref());
             add(Subject::Volumes(name.to_owned()), instance_type.pointer("/runtime/parameters/volumes"));
         }
@@ -103,9 +106,13 @@ impl Outline {
         self.has(&Subject::Type(name.to_owned()))
     }
 
-    /// True for a variable that names an SQLite database, or one of these paths. With another value, the application
-    /// would look for its data elsewhere.
-    pub(super) fn names_data(&self, subject: &Subject, paths: &[&str]) -> bool {
+    /// True for a variable that names an SQLite database or one of these paths, or that chooses a queue. With another
+    /// value, the application would look for its data elsewhere, or queue tasks that no worker takes.
+    pub(super) fn is_binding(&self, subject: &Subject, paths: &[&str]) -> bool {
+        if pattern!(r"\bQUEUE_(CONNECTION|DRIVER)$").is_match(&subject.to_string()) {
+            return true;
+        }
+
         let value = self.value(subject).and_then(Value::as_str).unwrap_or_default();
         let delimited = format!("/{}/", value.replace([':', '?'], "/"));
         let is_named = |path: &&str| delimited.contains(&format!("/{}/", path.trim_matches('/')));

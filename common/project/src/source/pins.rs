@@ -53,7 +53,7 @@ pub(crate) enum Subject {
     KeptPath(String),
     /// The directory that our settings for Django make its `MEDIA_ROOT`.
     Uploads,
-    /// A variable that says where data is stored.
+    /// A variable that says where data or tasks go, as `NAME` or `TYPE/NAME`.
     Variable(String),
 }
 

@@ -178,13 +178,16 @@ fn pin_keeps_nothing_public_that_todays_rules_do_not_publish() {
 }
 
 #[test]
-fn variable_with_the_place_of_a_database_is_pinned_and_others_are_not() {
-    let earlier = EARLIER.replace("PAASMAKER_PLAN: \"on\"", "DB_FILE: var/old.db, WORKERS: \"2\"");
+fn variables_for_data_and_queues_are_pinned_and_others_are_not() {
+    let earlier = EARLIER
+        .replace("PAASMAKER_PLAN: \"on\"", "DB_FILE: var/old.db, QUEUE_CONNECTION: sync, WORKERS: \"2\"")
+        .replace("    crons:", "    env: {FILES: /app/exports/new}\n    crons:");
 
-    let pins = pins_of(&running(&earlier, &[]), &DJANGO, &DJANGO);
+    let pins = pins_of(&running(&earlier, &["exports"]), &DJANGO, &DJANGO);
 
     let env = spec(&conclude(&DJANGO, &pins)).instance_types.remove(0).env;
-    assert_eq!((env.get("DB_FILE").map(String::as_str), env.get("WORKERS")), (Some("var/old.db"), None));
+    let values = ["DB_FILE", "QUEUE_CONNECTION", "FILES", "WORKERS"].map(|name| env.get(name).map(String::as_str));
+    assert_eq!(values, [Some("var/old.db"), Some("sync"), Some("/app/exports/new"), None]);
 }
 
 #[test]
@@ -235,7 +238,7 @@ fn preview_takes_the_pins_of_its_original_except_for_what_it_changes() {
     let original = release(&conclude(&DJANGO, &pins_of(&running(EARLIER, &[]), &DJANGO, &DJANGO)));
     let branch = with(&DJANGO, (".python-version", "3.13\n"));
 
-    let pins = Comparison::new(&original, outline(&branch)).unwrap().inherited_pins();
+    let pins = Comparison::new(&original, outline(&branch)).unwrap().pins_of_preview();
 
     let spec = spec(&conclude(&branch, &pins));
     let types: Vec<_> = spec.instance_types.iter().map(|spec| (spec.name.as_str(), &*spec.runtime.version)).collect();

@@ -10,17 +10,22 @@ use pacemaker_core::records::applications::{Application, Version};
 
 /// The plan of an application. A preview that has never run begins with the plan of its original.
 pub fn running_plan(state: &State, application: &Application) -> RunningPlan {
+    let original = previews::original_of(state, application);
     if let Some(release) = last_release(application) {
-        return RunningPlan { items: last_items(state, application), ..plan_of(application, release) };
+        return RunningPlan {
+            is_preview: original.is_some(),
+            items: last_items(state, application),
+            ..plan_of(application, release)
+        };
     }
 
-    let Some(original) = previews::original_of(state, application) else {
+    let Some(original) = original else {
         return RunningPlan::default();
     };
     match last_release(original) {
         // A manifest that a user has written may not be in the repository, so the preview's author may not read it.
         Some(release) if common::manifest::has_recorded_plan(&release.manifest) => {
-            RunningPlan { is_inherited: true, ..plan_of(original, release) }
+            RunningPlan { is_preview: true, ..plan_of(original, release) }
         }
         Some(_) | None => RunningPlan::default(),
     }

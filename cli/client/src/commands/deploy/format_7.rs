@@ -8,6 +8,7 @@ use common::protocol::Feature;
 use common::suggestions::FORMAT_7_PLAN;
 
 use super::needs::fetch_variables;
+use super::pins::how_to_accept;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
@@ -44,8 +45,6 @@ pub(super) async fn check_unchanged(
     }
 
     let reason = "the application's plan would change, and a cluster of format 7 cannot keep its running values";
-    Err(CommandError::new(code::PLAN_CHANGED, action, reason).next(
-        "run `pm cluster upgrade` first, or review the new plan with `pm deploy --replan --dry-run`, and accept it \
-         with `pm deploy --replan`",
-    ))
+    Err(CommandError::new(code::PLAN_CHANGED, action, reason)
+        .next(format!("run `pm cluster upgrade` first; or, {}", how_to_accept(before))))
 }

@@ -176,12 +176,12 @@ pub(super) async fn recognize_for_cluster(
         }
     } else if let Some(before) = before {
         running = connection.get(&plans::RUNNING, before.id, action).await?;
-        let search = PinSearch { connection, application: before.id, running: &running, action };
-        let pins = search.find(&detected, |source| as_running(&planner, before, source).conclude(source)).await?;
+        let search = PinSearch { connection, application: before, running: &running, action };
+        let pins = search.find(&detected, |source| as_running(&planner, before, source).conclude(source)).await;
         if arguments.replan {
             detected.plan.extend(pins::describe_dropped(&pins));
         } else if !pins.is_empty() {
-            detected = with_pins(planner, directory, &pins)?;
+            detected = with_pins(planner, directory, &pins).ok_or_else(|| search.needs_decision(&pins))?;
         }
     }
 
@@ -212,19 +212,19 @@ fn as_running<'a>(planner: &Planner<'a>, before: &'a ApplicationView, source: &P
     let mut running = planner.clone();
     running.existing.variables.remove(VERSIONS);
     running.approach = choose_approach(None, Some(before), source, &mut running.existing);
-    running.flags.forget_dockerfile();
+    running.flags = planner.flags.without_choices();
     running
 }
 
-/// The manifest with the running values. Fails if one of them cannot stay.
-fn with_pins(mut planner: Planner<'_>, directory: &Path, pins: &[Pin]) -> CommandResult<Manifest> {
+/// The manifest with the running values. None if one of them cannot stay.
+fn with_pins(mut planner: Planner<'_>, directory: &Path, pins: &[Pin]) -> Option<Manifest> {
     if pins.iter().any(Pin::needs_decision) {
-        return Err(pins::needs_decision(planner.action, pins));
+        return None;
     }
 
     planner.existing.record = PlanRecord::Pins(pins.to_vec());
     // The same files have just given a valid manifest, so a fault means that the pins do not fit the new plan.
-    planner.conclude(directory).map_err(|_| pins::needs_decision(planner.action, pins))
+    planner.conclude(directory).ok()
 }
 
 /// The toolchains of an application; none if the cluster has no toolchains, or if the application has always used the

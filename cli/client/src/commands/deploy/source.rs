@@ -74,11 +74,18 @@ impl Deployment {
         Ok(deployment)
     }
 
+    /// Accepts the new plan, even if the commit is already current.
+    pub(crate) const fn replan(&mut self) {
+        self.arguments.replan = true;
+        self.skip_condition = Skip::Never;
+    }
+
     fn of_source(source: &Source, mut arguments: DeployArguments) -> CommandResult<Self> {
         source.check_links(&deploy_action(&source.directory))?;
         let is_plain = arguments.manifest.is_none()
             && arguments.dir.is_none()
             && !arguments.clean
+            && !arguments.replan
             && arguments.approach.chosen().is_none();
         Ok(Self {
             source_as_named: Some(std::mem::replace(&mut arguments.directory, source.directory.clone())),

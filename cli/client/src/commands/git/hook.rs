@@ -65,7 +65,9 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
         base_commit: if is_replacing() { None } else { std::env::var(CURRENT_COMMIT_VARIABLE).ok() },
         ..Deployment::of_folder(&application, &mut source, &folder)?
     };
-    deployment.arguments.replan = push_option("replan").is_some_and(|rest| rest.is_empty());
+    if push_option("replan").is_some_and(|rest| rest.is_empty()) {
+        deployment.replan();
+    }
     deployment.run(global).await
 }
 
