@@ -26,7 +26,8 @@ const UNUSED: [(&str, &str); 8] = [
         "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
          cluster_backups::ACCEPT_RISK cluster_backups::END_SCHEDULE \
          isolation::CHANGE moves::REBALANCE moves::START network::CHANGE network::SET_ADDRESSES \
-         nodes::READMIT offers::CHECK offers::PUT offers::REMOVE runtimes::INSTALL upgrades::UPGRADE",
+         nodes::READMIT offers::CHECK offers::PUT offers::REMOVE runtimes::INSTALL upgrades::UPGRADE \
+         upgrades::RESTART_SERVER",
     ),
     (
         "It discards data without a backup, which should not take only a click.",

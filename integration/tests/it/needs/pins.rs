@@ -133,7 +133,7 @@ async fn pin_stays_until_the_new_plan_is_accepted() -> Result<()> {
 
     write(&cluster.dev, "shop", &[("vercel.json", &PROJECT[4].1.replace("/digest", "/report"))])?;
     let refusal = cluster.new_pm(&["deploy", &project]).await?.failure()?.stderr;
-    assert_has(&refusal, &["the crons of `web` from none to `/report`", "pm deploy --replan"]);
+    assert_has(&refusal, &["the crons of `web` from none to `/report`", "pm deploy --replan --name shop"]);
 
     let review = cluster.new_pm(&["deploy", &project, "--replan", "--dry-run"]).await?.success()?.stderr;
     assert_has(&review, &["--replan changes the crons of `web` from none to `/report`"]);
