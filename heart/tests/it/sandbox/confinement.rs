@@ -54,7 +54,9 @@ async fn filter_refuses_keyrings_io_uring_and_user_namespaces() {
 #[tokio::test(flavor = "multi_thread")]
 async fn shim_and_keeper_name_their_application_and_instance() {
     let (node, _) = sandboxed_node().await;
-    let worker = sandboxed_worker(&node, 6, 1, "tr -d '\\0' < /proc/1/cmdline; echo .; exec sleep 1000");
+    // The keeper sets its title while the program is already starting.
+    let command = "while true; do tr -d '\\0' < /proc/1/cmdline; echo .; sleep 0.2; done";
+    let worker = sandboxed_worker(&node, 6, 1, command);
     let subject = &worker.subject;
     let name = format!("{}/{} {} 1", subject.workspace_stub, subject.application, worker.instance_type);
 

@@ -45,7 +45,7 @@ async fn printed_commands_replace_the_supervisors_of_the_last_release_and_keep_t
     commands.sort();
     assert_eq!(commands, ["pm restart shop", "pm service restart shop db", "pm service restart shop queue"]);
     let status = dev.pm(&["cluster", "status"]).await?.stdout;
-    let (_, page) = console::send(&dev, "/machines").await?;
+    let page = console::read(&dev, "/machines").await?;
     for command in &commands {
         assert!(status.contains(command) && page.contains(command), "{command}: {status}");
     }

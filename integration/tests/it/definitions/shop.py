@@ -20,14 +20,14 @@ class Shop(http.server.BaseHTTPRequestHandler):
         if self.path == "/write":
             sql("create table if not exists orders as select 42")
             pathlib.Path("uploads/photo").write_text("photo")
-            pathlib.Path("note.txt").write_text("note")
+            pathlib.Path("note.log").write_text("note")
         if self.path == "/state":
             state = {
                 "code": read("code.txt"),
                 "token": os.environ["TOKEN"],
                 "order": sql("select * from orders"),
                 "kept": read("uploads/photo"),
-                "unkept": read("note.txt"),
+                "unkept": read("note.log"),
                 "is_probed": "/up" in requested,
             }
         self.send_response(200)

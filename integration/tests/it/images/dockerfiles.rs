@@ -11,7 +11,7 @@ pub(super) const SERVE_ROOT: &str = "EXPOSE 8000\nCMD trap exit TERM; httpd -f -
 
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
-COPY --link --chown=www linked /srv/
+COPY --link --chown=999 linked /srv/
 COPY <<index.html <<-'raw' /srv/
 hello, $WHO${PATH:+ and the base image}
 index.html

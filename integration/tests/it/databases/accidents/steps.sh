@@ -22,7 +22,7 @@ prints() {
 field() { pm status "$owner" --format json | python3 -c "import json, sys; print(json.load(sys.stdin)$1)"; }
 directory() { echo "data/heart/data/$(field '["id"]')"; }
 server_process() { pm status "$owner" --format json | grep -Po '"pid": *\K\d+'; }
-crash() { kill -9 "$(server_process)"; }
+crash() { eventually server_process && kill -9 "$(server_process)"; }
 
 deploy() {
     mkdir -p "$engine/site" && echo ready >"$engine/site/index.html"
