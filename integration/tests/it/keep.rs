@@ -35,6 +35,13 @@ fn notes_app() -> Result<TestApp> {
     Ok(application)
 }
 
+/// The same application, whose files are only kept when a user asks for that.
+fn disposable_notes_app() -> Result<TestApp> {
+    let mut application = notes_app()?;
+    application.set("/application/env", json!({ "PAASMAKER_DISPOSABLE_PATHS": "db.sqlite3,notes.txt,uploads" }))?;
+    Ok(application)
+}
+
 async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
     let response = dev.get(&DevProcess::host("notes"), path).await?;
     Ok(String::from_utf8(response.body)?)
@@ -43,7 +50,7 @@ async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
 #[tokio::test]
 async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let mut application = notes_app()?;
+    let mut application = disposable_notes_app()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
 
@@ -63,7 +70,7 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
     assert_eq!(counts(&dev, "/").await?, "2 0 0");
 
     // A path is dropped by mistake and kept again. Neither the stored file nor the newer one is lost.
-    let plain = notes_app()?;
+    let plain = disposable_notes_app()?;
     let dropped = dev.pm(&["deploy", plain.argument()?]).await?.success()?;
     assert!(dropped.stderr.contains("no longer keeps `db.sqlite3`"), "{}", dropped.stderr);
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
@@ -78,7 +85,7 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 #[tokio::test]
 async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let application = notes_app()?;
+    let application = disposable_notes_app()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     counts(&dev, "/add").await?;
     dev.pm(&["restart", "notes"]).await?.success()?;
@@ -106,7 +113,7 @@ async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<(
 #[tokio::test]
 async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let application = notes_app()?;
+    let application = disposable_notes_app()?;
     let pm = async |words: &str| {
         let words: Vec<&str> = words.split(' ').collect();
         dev.pm(&words).await?.success()

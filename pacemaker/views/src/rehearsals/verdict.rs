@@ -1,10 +1,13 @@
 //! Turns what a rehearsal has observed into its problems and its verdict, and says what it did not try.
 
+use std::collections::BTreeSet;
+
 use common::api::rehearsals::{
     LOCK_LIMIT_DEFAULT, PageResult, ProblemKind, Rehearsal, RehearsalProblem, RehearsedPage, Verdict,
 };
 use common::job::StepName;
 use common::protocol::Feature;
+use common::text::shell_word;
 use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
@@ -13,6 +16,7 @@ use pacemaker_core::records::rehearsals::{RehearsalOrder, RehearsalStage, Runnin
 use pacemaker_core::text::tail;
 
 use crate::isolation::air_gaps;
+use crate::kept_paths::written::WrittenFilesRule;
 use crate::rehearsals::pages::{has_content, is_broken, is_error, is_much_slower, works};
 use crate::rehearsals::room::describe_disturbance;
 
@@ -20,6 +24,8 @@ use crate::rehearsals::room::describe_disturbance;
 const REFUSED_MAX: usize = 20;
 /// The output that is kept of a failed job: the end of a traceback. The job's log has all of it.
 const OUTPUT_MAX_BYTES: usize = 2_048;
+/// The most paths that a command in a problem names. The next proof names the others.
+const NAMED_PATHS_MAX: usize = 10;
 /// The most pages that a sentence names.
 const NAMED_PAGES_MAX: usize = 5;
 
@@ -43,10 +49,45 @@ pub fn conclude(state: &State, reports: &NodeReports, work: &RunningRehearsal) -
         report.verdict = Some(Verdict::Inconclusive);
     }
 
+    if report.release.is_none()
+        && let Some(problem) = files_without_backup(state, reports, work)
+    {
+        report.problems.retain(|problem| problem.kind != ProblemKind::NoWorkingPage);
+        report.problems.push(problem);
+        report.verdict = Some(Verdict::Failed);
+        report.recovery_time = None;
+    }
+
     if !state.supports(Feature::RequiredPasses) {
         report.downgrade_problems();
     }
     report
+}
+
+/// The settings, uploads and records that production has written outside of its kept paths. The copy may serve pages
+/// without them, such as an installer, but a recovery would lose them.
+fn files_without_backup(state: &State, reports: &NodeReports, work: &RunningRehearsal) -> Option<RehearsalProblem> {
+    let application = state.applications().get(&work.original)?;
+    let current = application.current_version()?;
+    let rule = WrittenFilesRule::between(state, application, current, current)?;
+    let paths: BTreeSet<String> = state
+        .instances_of(current)
+        .filter_map(|instance| reports.usage_of(instance.id, instance.node))
+        .flat_map(|usage| &usage.written.irreplaceable)
+        .map(ToString::to_string)
+        .filter(|path| !rule.is_disposable(path) && !current.spec.persists(path))
+        .collect();
+    if paths.is_empty() {
+        return None;
+    }
+
+    let arguments: Vec<String> = paths.iter().take(NAMED_PATHS_MAX).map(|path| shell_word(path)).collect();
+    let message = format!(
+        "the application has written files that no backup has: `pm keep {} {}` keeps them",
+        state.application_argument(application.id),
+        arguments.join(" ")
+    );
+    Some(RehearsalProblem { kind: ProblemKind::NoBackup, message, output: String::new() })
 }
 
 /// The duration of the release commands that the rehearsal's last part has run.

@@ -95,6 +95,25 @@ fn failed_proof_is_reported_and_repeated_until_its_schedule_is_removed() {
     assert_eq!(recovery(&world, world.now).status, ProofStatus::Failed);
 }
 
+/// H2
+#[test]
+fn proof_fails_for_written_files_that_no_backup_has() {
+    let mut world = production();
+    let job = begin_proof(&mut world, DEFAULT);
+    reach(&mut world, job, RehearsalStage::Concluding);
+    let instances = world.reports.hearts.values_mut().flat_map(|heart| &mut heart.report.instances);
+    for usage in instances.flat_map(|report| &mut report.usage) {
+        usage.written.irreplaceable = vec!["config.php".to_owned().try_into().unwrap()];
+    }
+
+    let command = leader_command(&world, rehearsal_of_job(&world.state, job).unwrap()).unwrap();
+    world.apply(&command).unwrap();
+
+    let result = finish(&mut world, job);
+    assert_eq!((result.verdict, kinds(&result)), (Some(Verdict::Failed), vec![ProblemKind::NoBackup]));
+    assert!(result.problems[0].message.contains("`pm keep hello config.php`"), "{result:#?}");
+}
+
 /// Runs a proof in which every page redirects.
 fn prove_with_redirects(world: &mut World) -> Rehearsal {
     let job = begin_proof(world, DEFAULT);
