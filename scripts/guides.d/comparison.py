@@ -13,7 +13,7 @@ NUMBER = r"\d+(?:[.,]\d+)*"
 UNIT = r"(?:[mµn]?s|[mhdw]|[KMGT]i?B|kB|[KMGB]|%|(?:byte|second|minute|hour|day)s?)\b"
 # The parts of a line that differ between runs. The servers are called `one` to `four`.
 VARYING = re.compile(
-    r"\d{4}-\d\d-\d\d(?:[T ][\d:.]+(?:Z|[+-]\d\d:?\d\d)?)?"
+    r"(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?\d{4}-\d\d-\d\d(?:[T ][\d:.]+(?:Z|[+-]\d\d:?\d\d)?)?"
     r"|[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4}"
     r"|(?<![a-z\d])[\da-f]{7,}(?![a-z\d])"
     r"|(?<=\d_)[\da-f]{4}(?![a-z\d])"
@@ -37,6 +37,8 @@ def normalize(text: str) -> str:
     'release#on#took#,not#:1/2at#,shop_db_#_#,#'
     >>> normalize("shop_db_1_148a_r")
     'shop_db_#_#_r'
+    >>> normalize("next on Tue 2027-01-05")
+    'nexton#'
     """
     # An application's URL changes once its certificate has arrived.
     parts = FRACTION.split(text.replace("https://", "http://"))
