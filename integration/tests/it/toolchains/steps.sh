@@ -35,7 +35,7 @@ pnpm_project_starts() {
 
 versions_stay() {
     echo 22 >shop/.nvmrc
-    pm deploy shop | has 'Node.js 22.11.0, as in the current release'
+    pm deploy shop --verbose | has 'Node.js 22.11.0, as in the current release'
     pm set shop limits.memory=500M
     pm env set shop COLOR=red
     pm keep shop uploads --yes
