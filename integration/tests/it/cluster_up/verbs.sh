@@ -98,6 +98,7 @@ services() {
     pm service backup shop db
     pm service restore shop db --file dump.sql --yes
     pm service rotate shop db --dry-run
+    pm service restart shop db
 
     pm service create site files --plugin filesystem --yes
     pm service list | has files
