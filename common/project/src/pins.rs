@@ -25,7 +25,7 @@ use self::outline::mentions;
 pub use crate::source::pins::{Pin, PlanRecord};
 use crate::source::pins::{RULES, Subject};
 
-/// What today's rules conclude from the running source.
+/// The plan that today's rules conclude from the running source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Baseline {
     /// The running plan, except for the subjects with these keys, which have these fingerprints.

@@ -14,9 +14,9 @@ use pacemaker_core::toolchains::servers;
 use super::servers::ManagedService;
 use super::term_proposer::TermProposer;
 
-/// How often a job may find that its new server could not be started. The first failure may be that of an earlier job.
+/// The most failed starts of its new server that a job waits through. The first failure may be that of an earlier job.
 const FAILED_STARTS_MAX: u32 = 3;
-/// How often a busy server may refuse to fetch a toolchain. Attempts are a second apart, and most backups end sooner.
+/// The most times that a busy server may refuse a fetch. Attempts are a second apart, and most backups end sooner.
 const BUSY_REFUSALS_MAX: u32 = 300;
 
 /// An error that fails the job, because another attempt would have the same result.
@@ -49,7 +49,7 @@ pub(super) struct MissingExtension {
     pub(super) has_toolchain: bool,
 }
 
-/// What a job has tried for the managed server of one service. A new leader tries again from the start.
+/// A job's attempts for the managed server of one service. A new leader tries again from the start.
 #[derive(Debug, Default)]
 pub(super) struct ServerAttempts {
     failed_starts: u32,
@@ -151,7 +151,7 @@ fn has_toolchain_with(state: &State, missing: &MissingExtension) -> bool {
         && servers::request(std::slice::from_ref(&missing.name), missing.major).is_some()
 }
 
-/// What a person can do about an extension that the cluster did not get.
+/// The next step for an extension that the cluster did not get.
 fn advice(state: &State, managed: &ManagedService<'_>, missing: &MissingExtension) -> String {
     let application = state.application_argument(managed.owner);
     let service = &managed.service.name;

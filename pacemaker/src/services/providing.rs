@@ -79,7 +79,7 @@ pub(crate) enum ServiceTask {
 /// A position in the log of each job.
 type Offsets = BTreeMap<JobId, u64>;
 
-/// What was logged and tried for a waiting job.
+/// The log messages and the attempts of a waiting job.
 #[derive(Debug, Default)]
 pub(crate) struct JobProgress {
     /// The last reason for waiting; none before the first attempt.

@@ -25,7 +25,7 @@ pub struct Outline {
     record: Option<Value>,
 }
 
-/// What a type is for its visitors and for the cluster. Its command and its other keys follow the rules.
+/// The role of a type for its visitors and for the cluster. Its command and its other keys follow the rules.
 #[derive(Debug, PartialEq, Eq)]
 struct TypeRole {
     program: ProgramKind,

@@ -30,7 +30,7 @@ pub struct ExistingApplication {
     pub dockerfile: Option<String>,
     /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
-    /// What its next manifest records, including the running values that stay.
+    /// The record of the plan in its next manifest, including the running values that stay.
     pub record: PlanRecord,
 }
 

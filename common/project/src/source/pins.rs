@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The fingerprint of the rules of this program.
 pub(crate) const RULES: &str = env!("RULES_FINGERPRINT");
 
-/// What a manifest records about its plan.
+/// The record of its plan that a manifest gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum PlanRecord {
     /// Nothing, because a user is going to own the manifest.

@@ -1,6 +1,6 @@
-//! What a release's manifest says about its plan.
+//! Reads from a release's manifest whether it was planned, and whether it is observed.
 //!
-//! Until protocol version 8, variables in the manifest said it. They only decide in the entries of those versions.
+//! Until protocol version 8, variables in the manifest recorded that. They only count in those versions' entries.
 
 use common::application::VersionSpec;
 use common::protocol::Feature;
