@@ -49,7 +49,8 @@ pub(crate) fn check(source: &Source<'_>, result: &Result<DetectedProject, Detect
 
 fn describe(project: &DetectedProject) -> String {
     let manifest = project.manifest.lines().filter(|line| !line.is_empty());
-    let mut lines: Vec<String> = manifest.map(str::to_owned).collect();
+    // The fingerprint of the rules changes with every edit of the crate's source.
+    let mut lines: Vec<String> = manifest.map(|line| line.replace(env!("RULES_FINGERPRINT"), "FINGERPRINT")).collect();
     lines.extend(project.plan.iter().map(|item| match item.topic {
         Some(topic) => format!("[{topic:?}] {item}"),
         None => format!("[{:?}] {item}", item.kind),
@@ -126,7 +127,7 @@ fn differences(old: &str, new: &str) -> String {
     lines.concat()
 }
 
-/// The running test's file .
+/// The running test's file.
 fn file() -> PathBuf {
     let test = thread::current().name().unwrap().replace("::", "/");
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/{test}.txt"))
