@@ -100,8 +100,8 @@ fn add_volumes(draft: &mut Draft) {
 
     if volumes.is_empty() {
         return draft.notice(format!(
-            "{FILE} has no VOLUME, so each deployment loses the files that the application writes, except for the \
-             SQLite databases and keys that the cluster finds"
+            "{FILE} has no VOLUME, so only the databases, keys, settings and uploads that the cluster recognizes are \
+             kept: `pm status` lists other files that the application writes"
         ));
     }
 

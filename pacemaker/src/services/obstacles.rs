@@ -2,6 +2,7 @@
 //! fails the job.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use common::manifest::service::Server;
 use common::toolchain::tools::FIRST_COMPLETE_VERSION;
@@ -18,6 +19,26 @@ use super::term_proposer::TermProposer;
 const FAILED_STARTS_MAX: u32 = 3;
 /// The most times that a busy server may refuse a fetch. Attempts are a second apart, and most backups end sooner.
 const BUSY_REFUSALS_MAX: u32 = 300;
+
+/// How long a deployment waits for a service that the cluster is not working on. It is enough to restart a machine.
+const WAIT_LIMIT: Duration = Duration::from_mins(10);
+
+/// How long a job has waited for its services. A new leader counts from the start.
+#[derive(Debug, Default)]
+pub(super) struct Wait {
+    since: Option<Instant>,
+}
+
+impl Wait {
+    /// Counts a failed attempt. Returns the job's failure once it has waited for too long.
+    pub(super) fn count(&mut self, now: Instant, reason: &str) -> Option<String> {
+        let since = *self.since.get_or_insert(now);
+        let minutes = WAIT_LIMIT.as_secs() / 60;
+
+        (now.duration_since(since) >= WAIT_LIMIT)
+            .then(|| format!("{reason}; gave up after {minutes} minutes: repeat your command once that is fixed"))
+    }
+}
 
 /// An error that fails the job, because another attempt would have the same result.
 #[derive(Debug, thiserror::Error)]
@@ -169,5 +190,26 @@ fn advice(state: &State, managed: &ManagedService<'_>, missing: &MissingExtensio
             missing.major.max(FIRST_COMPLETE_VERSION)
         ),
         (false, false) => format!("{install}, and try again"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_ends_at_the_limit_although_its_reason_changes() {
+        let start = Instant::now();
+        let mut wait = Wait::default();
+
+        let first = wait.count(start, "its server is starting");
+        let second = wait.count(start + WAIT_LIMIT / 2, "its server is not running");
+        let last = wait.count(start + WAIT_LIMIT, "its server is starting");
+
+        assert_eq!((first, second), (None, None));
+        assert_eq!(
+            last.unwrap(),
+            "its server is starting; gave up after 10 minutes: repeat your command once that is fixed"
+        );
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::api::settings::describe_overrides;
 use common::application::ServiceSpec;
@@ -26,11 +26,13 @@ use pacemaker_core::services::cleanup::CleanupKind;
 use pacemaker_raft::Proposer;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::services::cleanup::{self, ServiceCleanup};
-use pacemaker_views::services::{ServiceGoal, ServiceWork, renewal, service_work, waits_for_services};
+use pacemaker_views::services::{
+    ServiceGoal, ServiceWork, has_limited_wait, renewal, service_work, waits_for_services,
+};
 use serde_json::{Map, Value};
 
 use super::cleanup::{BACKOFF, clean_up};
-use super::obstacles::{MissingExtension, PermanentError, ServerAttempts};
+use super::obstacles::{MissingExtension, PermanentError, ServerAttempts, Wait};
 use super::renewal::renew;
 use super::servers::ManagedService;
 use super::term_proposer::TermProposer;
@@ -88,6 +90,7 @@ pub(crate) struct JobProgress {
     copied: Offsets,
     /// The attempts for the managed server of each service.
     attempts: BTreeMap<ServiceName, ServerAttempts>,
+    wait: Wait,
 }
 
 impl Duty for ServiceDuty {
@@ -162,7 +165,17 @@ impl ServiceDuty {
             Ok(credentials) => credentials,
             Err(error) => {
                 let message = error.to_string();
-                if PermanentError::is_in(&error) && self.fail_job(job, &message).await {
+                let failure = if PermanentError::is_in(&error) {
+                    Some(message.clone())
+                } else if self.context.read(|state| has_limited_wait(state, job)) {
+                    logged.wait.count(Instant::now(), &message)
+                } else {
+                    logged.wait = Wait::default();
+                    None
+                };
+                if let Some(failure) = failure
+                    && self.fail_job(job, &failure).await
+                {
                     return AttemptOutcome::Done;
                 }
                 if message != *logged_reason {

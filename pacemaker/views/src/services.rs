@@ -53,6 +53,28 @@ pub fn waits_for_services(state: &State, job: JobId) -> bool {
     state.job_records().get(&job).is_some_and(|record| record.step() == Some(StepName::Services))
 }
 
+/// True if the time that a job waits for its services counts towards a limit.
+pub fn has_limited_wait(state: &State, job: JobId) -> bool {
+    let Some(record) = state.job_records().get(&job) else { return false };
+    let Some(owner) = state.applications().get(&record.job.application) else { return false };
+
+    // Nobody would repeat the cluster's own jobs, such as the release with a server's new address.
+    let is_requested = record.job.kind == JobKind::Promote && record.job.by.is_some();
+    let is_deployment = record.job.kind == JobKind::Deploy || is_requested;
+
+    is_deployment && !is_working_on_services(state, owner)
+}
+
+/// True during a download, an upgrade, a backup or a restore. These may take hours, and have their own limits.
+fn is_working_on_services(state: &State, owner: &Application) -> bool {
+    let has_order = |application: &Application| application.backups.values().any(|backups| backups.wanted.is_some());
+    let is_downloading =
+        |server: &Application| state.running_job(server).is_some_and(|record| record.step() == Some(StepName::Prepare));
+    let is_busy = |server: &Application| has_order(server) || is_downloading(server) || server.upgrade.is_some();
+
+    has_order(owner) || owner.servers.values().filter_map(|id| state.applications().get(id)).any(is_busy)
+}
+
 /// The work of providers for the applications that have changed since `since`.
 pub fn service_work(state: &State, since: Generation) -> Vec<ServiceWork> {
     let next = Generation(since.0.saturating_add(1));
