@@ -9,7 +9,7 @@ pub const SERVICES_MAX: usize = 8;
 /// The most text in the variables of all these databases together.
 pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
 
-/// The name of a Redis in which tasks wait. Unlike a cache, it has nightly backups.
+/// The name of a Redis in which tasks wait. It has nightly backups, whatever its settings are.
 pub const QUEUE_SERVICE: &str = "queue";
 
 /// The variable that marks an instance type whose background work previews do not start: a worker gets no instances

@@ -45,6 +45,7 @@ features! {
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",
+        RedisBackups: "nightly backups of every Redis that keeps its keys",
         OnePlan: "one plan for all applications",
     ],
 }

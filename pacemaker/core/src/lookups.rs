@@ -23,6 +23,7 @@ pub mod previews;
 pub mod rehearsals;
 pub mod releases;
 pub mod scopes;
+pub mod server_settings;
 pub mod service_kinds;
 pub mod services;
 pub mod stored_data;

@@ -26,9 +26,11 @@ pub const DEFAULT_CONNECTIONS: &str = "200";
 pub const SHARED_BUFFERS: &str = "shared_buffers";
 /// The memory limit of a Redis.
 pub const MAX_MEMORY: &str = "maxmemory";
+/// The keys that a Redis evicts at its memory limit.
+pub const EVICTION_POLICY: &str = "maxmemory-policy";
 
 /// The value that turns a limit off.
-const UNLIMITED: &str = "0";
+pub const UNLIMITED: &str = "0";
 
 /// Values by the server's own names, in its own notation. They never contain quotes or spaces.
 pub type SettingValues = BTreeMap<String, String>;

@@ -272,9 +272,11 @@ async fn what_no_point_can_hold_needs_one_approval() -> Result<()> {
     let receiver = testing::reserved_address();
     pm_line(&dev, &format!("notify add webhook <<< http://{receiver}/")).await?;
     pm_line(&dev, "service create shop cache --plugin redis").await?;
+    pm_line(&dev, "service set shop cache maxmemory=64MB maxmemory-policy=allkeys-lru").await?;
     protect(&dev, "shop").await?;
     assert_eq!(run(&dev, "ls uploads").await?, "a\n");
     pm_line(&dev, "service create shop sessions --plugin redis").await?;
+    pm_line(&dev, "service set shop sessions maxmemory=64MB maxmemory-policy=allkeys-lru").await?;
 
     for line in ["workspace set default --env REGION=south", "notify remove 1", "run shop -- true"] {
         with_approval(&dev, line).await?;

@@ -12,13 +12,12 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::StepName;
 use common::manifest::overrides::{Overrides, service_settings};
-use common::manifest::service::settings::{
-    AssignedSettings, Engine, MAX_MEMORY, SettingValues, SettingsProgress, canonical_name,
-};
+use common::manifest::service::settings::{AssignedSettings, Engine, MAX_MEMORY, SettingValues, SettingsProgress};
 use pacemaker_core::State;
 use pacemaker_core::command::{ConfigureServer, Rejection};
 use pacemaker_core::data::upgrades::has_order;
 use pacemaker_core::definition::invalid;
+use pacemaker_core::lookups::server_settings::checked_settings;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::orders::BackupOrder;
@@ -181,32 +180,6 @@ pub(crate) fn check_overrides(spec: &VersionSpec, overrides: &Overrides) -> Resu
         }
     }
     Ok(())
-}
-
-/// A valid setting of a release.
-struct CheckedSetting {
-    name: &'static str,
-    /// The value as a user wrote it.
-    text: String,
-    /// The value in the server's notation.
-    value: String,
-}
-
-/// The settings of a service in a release. None if the release lacks the service. An override that was made for another
-/// kind of service with this name is left out.
-fn checked_settings(version: &Version, service: &ServiceName) -> Option<Vec<CheckedSetting>> {
-    let spec = find_service(&version.spec, service)?;
-    let engine = Engine::of(spec.plugin.as_str())?;
-
-    let mut texts: BTreeMap<String, &str> =
-        spec.settings.iter().map(|(name, text)| (canonical_name(name), text.as_str())).collect();
-    texts.extend(service_settings(&version.overrides, service).into_iter().map(|(name, text)| (name.to_owned(), text)));
-
-    let checked = texts.into_iter().filter_map(|(name, text)| {
-        let (name, value) = engine.check(&name, text).ok()?;
-        Some(CheckedSetting { name, text: text.to_owned(), value })
-    });
-    Some(checked.collect())
 }
 
 fn find_service<'a>(spec: &'a VersionSpec, name: &ServiceName) -> Option<&'a ServiceSpec> {

@@ -79,7 +79,7 @@ pub(super) fn conclude(survey: &Survey<'_>, work: &Work, draft: &mut Draft) -> B
         Broker::Unavailable(_) | Broker::Redis(_) if has_own_broker => BrokerState::Ready,
         Broker::Unavailable(remedy) => BrokerState::Missing((*remedy).to_owned()),
         Broker::Redis(_) if has_setting(pattern!(r"REDIS\w*_(URL|HOST)$")) => BrokerState::Ready,
-        Broker::Redis(_) => conclude_redis(survey, &work.place, draft),
+        Broker::Redis(_) => conclude_redis(survey, draft),
     }
 }
 
@@ -90,18 +90,13 @@ fn has_postgres(survey: &Survey<'_>, draft: &Draft) -> bool {
         || draft.databases.iter().any(|database| database.plugin == POSTGRES && database.is_used)
 }
 
-fn conclude_redis(survey: &Survey<'_>, place: &str, draft: &mut Draft) -> BrokerState {
-    if let Some(name) = survey.existing.services.get(REDIS) {
-        // After the first deployment, its user may have turned the backups on.
-        if survey.existing.kept.is_none() {
-            name_missing_backups(name, place, draft);
-        }
+fn conclude_redis(survey: &Survey<'_>, draft: &mut Draft) -> BrokerState {
+    if survey.existing.services.contains_key(REDIS) {
         return BrokerState::Ready;
     }
     let Some(redis) = draft.databases.iter().find(|database| database.plugin == REDIS && database.is_used) else {
         return BrokerState::Unconnected;
     };
-    let name = redis.name.clone();
     let url_variables =
         Vec::from_iter(redis.env.iter().filter(|(_, template)| *template == "{url}").map(|(name, _)| name.clone()));
 
@@ -112,7 +107,6 @@ fn conclude_redis(survey: &Survey<'_>, place: &str, draft: &mut Draft) -> Broker
     } else if survey.existing.kept.is_some() {
         format!("the application has no Redis: run {create}, and deploy again")
     } else {
-        name_missing_backups(&name, place, draft);
         return BrokerState::Ready;
     };
 
@@ -123,15 +117,6 @@ fn conclude_redis(survey: &Survey<'_>, place: &str, draft: &mut Draft) -> Broker
         }
     }
     BrokerState::Missing(remedy)
-}
-
-fn name_missing_backups(service: &str, place: &str, draft: &mut Draft) {
-    if service != QUEUE_SERVICE {
-        draft.notice(format!(
-            "{place}: tasks wait in `{service}`, which has no nightly backups: \
-             `pm service backup APP {service} --every 1d` turns them on"
-        ));
-    }
 }
 
 /// True if a node has Redis, or if the cluster's runtimes are unknown.

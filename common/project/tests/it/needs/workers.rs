@@ -211,16 +211,6 @@ fn sidekiq_works_on_the_queues_of_the_jobs_unless_its_file_names_them() {
 }
 
 #[test]
-fn redis_with_another_name_is_named_with_the_command_for_its_backups() {
-    let services = [(REDIS.to_owned(), "cache".to_owned())].into();
-    let existing = ExistingApplication { services, ..ExistingApplication::default() };
-
-    let plan = plan_for(&rails("gem 'sidekiq'\n", SIDEKIQ, &[]), &existing);
-
-    assert_has(&plan, &["`pm service backup My-shop cache --every 1d`"]);
-}
-
-#[test]
 fn queues_in_the_database_of_rails_get_a_worker_unless_they_run_in_the_server() {
     let schema = ("db/queue_schema.rb", "create_table 'solid_queue_jobs'\ncreate_table 'good_jobs'\n");
     let in_puma = ("config/puma.rb", "plugin :solid_queue\n");

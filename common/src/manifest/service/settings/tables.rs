@@ -1,7 +1,8 @@
 //! The settings of each kind of managed server: those that users can change, and those that are refused with a reason.
 
 use super::{
-    DEFAULT_CONNECTIONS, Engine, MAX_CONNECTIONS, MAX_MEMORY, SHARED_BUFFERS, Setting, UNLIMITED, ValueFormat,
+    DEFAULT_CONNECTIONS, EVICTION_POLICY, Engine, MAX_CONNECTIONS, MAX_MEMORY, SHARED_BUFFERS, Setting, UNLIMITED,
+    ValueFormat,
 };
 
 const MIB: u64 = 1 << 20;
@@ -66,7 +67,7 @@ const EVICTION_POLICIES: &[&str] = &[
 
 pub(super) const REDIS: &[Setting] = &[
     // This comes first, so that the old policy evicts no keys for the new limit.
-    live("maxmemory-policy", ValueFormat::Word(EVICTION_POLICIES), Some("noeviction")),
+    live(EVICTION_POLICY, ValueFormat::Word(EVICTION_POLICIES), Some("noeviction")),
     live(MAX_MEMORY, ValueFormat::Bytes(8 * MIB..=TIB), Some(UNLIMITED)),
     live("notify-keyspace-events", ValueFormat::Flags("KEAg$lshztxem"), Some("")),
     live("timeout", IDLE_TIMEOUT, Some(UNLIMITED)),

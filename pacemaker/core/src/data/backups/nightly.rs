@@ -3,10 +3,11 @@
 use common::api::services::BackupPlan;
 use common::id::ServiceName;
 use common::manifest::service::{ExportedData, exported_data};
+use common::protocol::Feature;
 use common::suggestions::QUEUE_SERVICE;
 
 use crate::limits::BACKUPS_KEPT;
-use crate::lookups::{copies, previews, service_kinds};
+use crate::lookups::{copies, previews, server_settings, service_kinds};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::replay::ReplayRule;
@@ -19,8 +20,7 @@ pub(crate) fn plan_or_nightly(backups: &Backups) -> Option<BackupPlan> {
     backups.plan.or_else(|| (!backups.is_off).then_some(NIGHTLY_PLAN))
 }
 
-/// The schedule in force for a service. A Redis has no nightly backups, because most are caches, unless its name says
-/// that it holds tasks.
+/// The schedule in force for a service. A cache has no nightly backups.
 pub fn schedule_of(state: &State, application: &Application, service: &ServiceName) -> Option<BackupPlan> {
     if application.copy_of.is_some() || previews::is_disposable(state, application) {
         return None;
@@ -28,12 +28,22 @@ pub fn schedule_of(state: &State, application: &Application, service: &ServiceNa
 
     let backups = application.backups.get(service);
     let kind = service_kinds::kind_by_name(state, application, service);
-    let is_queue = state.follows(ReplayRule::QueueBackups) && service.as_str() == QUEUE_SERVICE;
     let has_nightly = state.follows(ReplayRule::NightlyBackups)
-        && kind.is_some_and(|kind| is_queue || exported_data(kind.as_str()) != ExportedData::All)
+        && kind.is_some_and(|kind| {
+            exported_data(kind.as_str()) != ExportedData::All || !is_cache(state, application, service)
+        })
         && copies::check_backed_up(state, application, service).is_ok();
 
     if has_nightly { backups.map_or(Some(NIGHTLY_PLAN), plan_or_nightly) } else { backups?.plan }
+}
+
+/// True for a Redis that its owner allows to lose any key, unless its name says that it holds tasks.
+fn is_cache(state: &State, application: &Application, service: &ServiceName) -> bool {
+    if state.follows(ReplayRule::QueueBackups) && service.as_str() == QUEUE_SERVICE {
+        return false;
+    }
+
+    !state.supports(Feature::RedisBackups) || server_settings::may_evict_any_key(application, service)
 }
 
 /// The backups of every service, with its application and name.

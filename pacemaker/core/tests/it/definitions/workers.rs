@@ -65,15 +65,25 @@ fn scrubbed_copy_of_the_original_starts_no_inferred_worker_or_cron() {
 }
 
 #[test]
-fn redis_of_a_queue_has_nightly_backups_but_a_cache_has_none() {
-    let mut world = world_offering(84, server(REDIS).unwrap().runtime, &["7"]);
-    let services = format!("services: [{{name: queue, plugin: {REDIS}}}, {{name: cache, plugin: {REDIS}}}]\n");
+fn redis_has_nightly_backups_unless_it_may_evict_any_key() {
+    let cases = [
+        ("jobs", "", true),
+        ("limited", "maxmemory: 64MB", true),
+        ("unlimited", "maxmemory-policy: allkeys-lru", true),
+        ("sessions", "maxmemory: 64MB, maxmemory-policy: volatile-lru", true),
+        ("queue", "maxmemory: 64MB, maxmemory-policy: allkeys-lru", true),
+        ("cache", "maxmemory: 64MB, maxmemory-policy: allkeys-lru", false),
+    ];
 
-    deploy(&mut world, DEFAULT, &(manifest("", "", "") + &services));
+    for (name, settings, has_backups) in cases {
+        let mut world = world_offering(84, server(REDIS).unwrap().runtime, &["7"]);
+        let services = format!("services: [{{name: {name}, plugin: {REDIS}, settings: {{{settings}}}}}]\n");
 
-    let schedule = |name: &str| schedule_of(&world.state, application(&world, DEFAULT), &name.parse().unwrap());
-    assert!(schedule("queue").is_some());
-    assert!(schedule("cache").is_none());
+        deploy(&mut world, DEFAULT, &(manifest("", "", "") + &services));
+
+        let schedule = schedule_of(&world.state, application(&world, DEFAULT), &name.parse().unwrap());
+        assert_eq!(schedule.is_some(), has_backups, "{name}");
+    }
 }
 
 #[test]
