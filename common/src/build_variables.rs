@@ -19,13 +19,19 @@ const PREFIXES: [&str; 12] = [
 ];
 
 impl VersionSpec {
-    /// True if the build names a variable, if tools are known to read it, or if only the build can read it.
-    pub fn build_reads(&self, variable: &str) -> bool {
+    /// True if the build runs commands or a Dockerfile, which may read any variable.
+    pub fn build_runs_commands(&self) -> bool {
+        let has_scripts = self.prepare.as_ref().is_some_and(|prepare| !prepare.scripts.is_empty());
+        has_scripts || self.images().any(|image| image.source.is_built())
+    }
+
+    /// True if a command of the build refers to a variable, as in `$NAME`.
+    pub fn build_names(&self, variable: &str) -> bool {
         let Some(prepare) = &self.prepare else {
             return false;
         };
 
-        let is_named = prepare
+        prepare
             .scripts
             .iter()
             .flat_map(|script| &script.commands)
@@ -35,13 +41,21 @@ impl VersionSpec {
                     .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
                     .next()
             })
-            .any(|name| name == variable);
+            .any(|name| name == variable)
+    }
+
+    /// True if the build names a variable, if tools are known to read it, or if only the build can read it.
+    pub fn build_reads(&self, variable: &str) -> bool {
+        if self.prepare.is_none() {
+            return false;
+        }
+
         let is_read_by_tools = PREFIXES.iter().any(|prefix| variable.starts_with(prefix));
         let only_serves_files = self.instance_types.iter().all(|spec| {
             matches!(spec.runtime.program, Program::Static { .. })
                 && spec.runtime.plugin.as_str() == crate::manifest::runtime::STATIC
         });
 
-        is_named || is_read_by_tools || only_serves_files
+        self.build_names(variable) || is_read_by_tools || only_serves_files
     }
 }

@@ -208,7 +208,7 @@ pub(crate) enum Verb {
     /// Manage the logins for private images.
     #[command(subcommand)]
     Registry(registry::RegistryVerb),
-    /// Deploy what runs in this workspace to another one, without building it again.
+    /// Deploy what runs in this workspace to another one, without its settings and data.
     #[command(hide = true)]
     Promote(promote::PromoteArguments),
     /// Take an application to another workspace, with its settings, data and domains.

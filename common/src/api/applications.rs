@@ -90,11 +90,11 @@ pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endp
 .role(UserRole::Developer)
 .with_dry_run();
 
-/// Deploy the current version's package to another workspace, without building it again.
+/// Deploy the current release to another workspace, without its data. It is built again if its variables differ there.
 pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStarted>> = Endpoint::post(
     "/v1/applications/{application}/copies",
     "deploy the application to another workspace",
-    "Deploy the current release's package to another workspace, without building it again",
+    "Deploy the current release to another workspace, without its data; it is built again if its variables differ",
 )
 .success_status(202)
 .role(UserRole::Developer)

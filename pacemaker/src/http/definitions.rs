@@ -25,7 +25,7 @@ use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::definition::compile::{self, read_manifest};
-use pacemaker_views::definition::{self, deleted, operations, previews};
+use pacemaker_views::definition::{self, deleted, previews, publication};
 use pacemaker_views::managed_servers::settings::check_has_server;
 
 use super::authentication::Caller;
@@ -268,17 +268,7 @@ async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishReques
             return Err(invalid("Only an application with a current release can be published."));
         }
 
-        let wanted = operations::published(
-            definition::definition(state, target, &original.name),
-            definition_of(state, original),
-        );
-        Ok(compile::define(
-            state,
-            target,
-            &original.name,
-            wanted,
-            Operation::Transfer(DataSource::Published(call.path)),
-        )?)
+        Ok(publication::define_publication(state, original, target)?)
     };
 
     job_started(&define(&api, call.key, derive).await?, Vec::new())

@@ -51,7 +51,7 @@ pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>
     deploy(&api, &call.caller, call.key, submission).await
 }
 
-/// Deploys the current version to another workspace, without building it again.
+/// Deploys the current version to another workspace, without its data.
 pub(crate) async fn copy(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CopyRequest>) -> ApiResult<JobStarted> {
     let application = call.path;
     let body = call.body;

@@ -1,17 +1,19 @@
 //! Derives new definitions of applications, and shows what a change would do.
 //!
-//! `operations`, `document`, `previews`, `retry` and `deleted` derive a definition, and `compile` turns it into the
-//! command that `pacemaker_core::definition` stores. `baseline` compares an application before and after any command,
-//! including commands that change a single part, such as `Scale`. The other modules add effects and risks to that
-//! comparison.
+//! `operations`, `document`, `previews`, `publication`, `retry` and `deleted` derive a definition, and `compile` turns
+//! it into the command that `pacemaker_core::definition` stores. `builds` decides whether published code is built
+//! again. `baseline` compares an application before and after any command, including commands that change a single
+//! part, such as `Scale`. The other modules add effects and risks to that comparison.
 
 pub mod baseline;
+pub(crate) mod builds;
 pub mod compile;
 pub mod deleted;
 pub mod document;
 pub mod dropped_files;
 pub mod operations;
 pub mod previews;
+pub mod publication;
 mod release_effects;
 pub mod retry;
 mod returning;

@@ -105,6 +105,14 @@ pub enum CodeSource {
 }
 
 impl CodeSource {
+    /// The application of another workspace that the code comes from.
+    const fn original(self) -> Option<ApplicationId> {
+        match self {
+            Self::Promotion(original) | Self::PromotionWithSettings(original) => Some(original),
+            Self::Upload | Self::ChangedUpload | Self::Rebuild | Self::Pull => None,
+        }
+    }
+
     /// The application whose settings the release gets.
     const fn settings_of(self) -> Option<ApplicationId> {
         match self {
@@ -186,6 +194,7 @@ pub fn derive_deployment(
     services::add_services(&mut draft);
     tools::choose_tools(&mut draft)?;
     draft.fit_to_cluster();
+    draft.choose_package()?;
     kept_paths::keep_paths(&mut draft, &suggested_paths)?;
 
     let release = NextRelease { spec: &draft.spec, settings: &draft.wanted.variables };

@@ -14,6 +14,7 @@ mod overrides;
 mod points;
 mod previews;
 mod properties;
+mod published_builds;
 mod rehearsals;
 mod requests;
 mod retries;

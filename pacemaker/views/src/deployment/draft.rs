@@ -4,6 +4,7 @@ use common::api::applications::{Observation, Seeds};
 use common::api::stories::JobStory;
 use common::application::VersionSpec;
 use common::application::image::interpolation::interpolate;
+use common::digest::Digest;
 use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::Notice;
 use common::plan::PlanItem;
@@ -17,12 +18,17 @@ use pacemaker_core::lookups::plans;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::{Imported, Value};
+use pacemaker_core::releases::change::settings_to_copy;
 use pacemaker_core::workspaces::lifecycle::find_workspace;
 
+use crate::definition::builds::{TargetRelease, rebuild_reason};
 use crate::definition::{compile, operations};
 use crate::deployment::{CodeSource, DeploymentError, DeploymentRequest, DerivedDeployment, Surroundings};
 use crate::nodes::offers;
 use crate::releases::required::check_required;
+
+/// The key of a manifest that notices about the build refer to.
+const BUILD_KEY: &str = "application.prepare";
 
 /// The definition and the release of a deployment, as far as they have been derived.
 pub(super) struct Draft<'a> {
@@ -38,6 +44,8 @@ pub(super) struct Draft<'a> {
     pub(super) imported: Imported,
     pub(super) manifest: String,
     pub(super) spec: VersionSpec,
+    /// The built package. None if the source must be built.
+    package: Option<Digest>,
     notices: Vec<Notice>,
 }
 
@@ -56,7 +64,7 @@ impl<'a> Draft<'a> {
 
         let before = definition_of(state, &application);
         let mut wanted = before.clone();
-        if let CodeSource::Promotion(original) | CodeSource::PromotionWithSettings(original) = request.options.source {
+        if let Some(original) = request.options.source.original() {
             wanted = operations::promoted(wanted, definition_of(state, state.find_application(original)?));
         }
 
@@ -71,6 +79,7 @@ impl<'a> Draft<'a> {
             imported: imported.unwrap_or_default(),
             manifest: request.content.manifest.clone(),
             spec: request.checked.spec.clone(),
+            package: request.content.package.clone(),
             notices: Vec::new(),
         })
     }
@@ -147,6 +156,29 @@ impl<'a> Draft<'a> {
         self.notices.extend(compile::drop_hostnames(state, &self.request.workspace, &mut self.spec));
     }
 
+    /// Builds the code of another workspace again, if its package may contain that workspace's values.
+    pub(super) fn choose_package(&mut self) -> Result<(), Rejection> {
+        let state = self.state;
+        let request = self.request;
+        let source = request.options.source;
+        let Some(original) = source.original() else {
+            return Ok(());
+        };
+
+        let mut settings = write::settings_of(&self.wanted.variables)?;
+        if let Some(copy) = source.settings_of().and_then(|id| settings_to_copy(state, id, &request.workspace)) {
+            copy.apply_to(&mut settings);
+        }
+
+        let target = TargetRelease { application: &self.application, spec: &self.spec, settings: &settings };
+        if let Some(reason) = rebuild_reason(state, state.find_application(original)?, target) {
+            self.package = None;
+            let workspace = &request.workspace;
+            self.add_notice(BUILD_KEY, format!("the code is built again in workspace `{workspace}`, because {reason}"));
+        }
+        Ok(())
+    }
+
     /// Checks the release, and turns the draft into a command.
     pub(super) fn finish(self) -> Result<DerivedDeployment, Rejection> {
         let state = self.state;
@@ -199,7 +231,7 @@ impl<'a> Draft<'a> {
             promote: options.promote,
             cron_key: Some(self.request.cron_key.clone()),
             revision: content.revision.clone(),
-            package: content.package.clone(),
+            package: self.package.clone(),
             origin: content.origin.clone(),
             settings_of: options.source.settings_of(),
             secrets: self.request.secrets.clone(),

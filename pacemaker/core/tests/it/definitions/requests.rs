@@ -12,7 +12,8 @@ use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Author;
 use pacemaker_views::definition::previews::define_preview;
-use pacemaker_views::definition::{compile, deleted, operations};
+use pacemaker_views::definition::publication::define_publication;
+use pacemaker_views::definition::{compile, deleted};
 use pacemaker_views::deployment::images::{ResolvedImage, ResolvedImages};
 use pacemaker_views::deployment::settings::NewSetting;
 use pacemaker_views::deployment::{
@@ -160,9 +161,7 @@ pub(super) fn start(world: &World, workspace: &str) -> Command {
 }
 
 pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
-    let wanted = operations::published(definition(world, to), definition(world, from));
-    let source = DataSource::Published(application(world, from).id);
-    define(world, to, wanted, Operation::Transfer(source))
+    define_publication(&world.state, application(world, from), &stub(to)).map(Command::Define)
 }
 
 /// Creates or updates the preview of the application in `DEFAULT`.
