@@ -211,7 +211,7 @@ pub(crate) enum Verb {
     /// Deploy what runs in this workspace to another one, without its settings and data.
     #[command(hide = true)]
     Promote(promote::PromoteArguments),
-    /// Take an application to another workspace, with its settings, data and domains.
+    /// Take an application to another workspace, with its settings, and on request with its data and domains.
     Publish(publish::PublishArguments),
     /// Delete an application with all its releases.
     ///

@@ -117,6 +117,10 @@ pub struct CodeRollback {
 pub struct PublishRequest {
     /// The workspace to publish it in.
     pub workspace: WorkspaceStub,
+    /// True to replace the data in that workspace. Without it, the request is refused with `with_data_required`:
+    /// `POST /v1/applications/{application}/copies` publishes without data.
+    #[serde(default)]
+    pub with_data: bool,
 }
 
 /// A request to undo a deletion.

@@ -245,7 +245,7 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);
 
     pm_line(&dev, "workspace create other").await?;
-    assert!(waits("app publish shop --to other --yes").await?);
+    assert!(waits("app publish shop --to other --with-data --yes").await?);
 
     let unnamed = send(&dev, "put", SET_APPROVERS.path, &json!([["omar"]])).await?;
     assert_eq!(unnamed["code"], "body_invalid");

@@ -88,6 +88,8 @@ async fn m4_token_for_two_workspaces_publishes_code_and_a_refusal_names_the_miss
 }
 
 mod gate {
+    use common::api::definitions::{PUBLISH, PublishRequest};
+
     use super::*;
 
     #[tokio::test]
@@ -111,8 +113,16 @@ mod gate {
         dev.pm(&["run", "shop", "--", "sh", "-c", store]).await?.success()?;
         let token = pm(&dev, "run shop -- printenv TOKEN").await?;
 
-        assert!(refusal(&dev, "publish shop --to live").await?.contains("stops while its data is copied"));
         pm(&dev, "publish shop --to live --yes").await?;
+        pm(&dev, "--workspace live run shop -- touch uploads/own").await?;
+        pm(&dev, "publish shop --to live --yes").await?;
+        assert_eq!(pm(&dev, "--workspace live run shop -- ls uploads").await?, "own\n");
+
+        let original = dev.application("shop").await?.id;
+        let request = PublishRequest { workspace: "live".parse()?, with_data: false };
+        assert!(dev.client()?.change(&PUBLISH, original, &request, None).await.is_err());
+        assert!(refusal(&dev, "publish shop --to live --with-data").await?.contains("stops while its data is copied"));
+        pm(&dev, "publish shop --to live --with-data --yes").await?;
 
         let live: Value = serde_json::from_str(&dev.get("shop.example.com", "/environment").await?.text())?;
         assert_eq!([&live["TOKEN"], &live["MODE"]], [token.trim(), "live"]);

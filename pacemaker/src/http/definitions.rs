@@ -268,10 +268,26 @@ async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishReques
             return Err(invalid("Only an application with a current release can be published."));
         }
 
+        if !call.body.with_data {
+            return Err(data_not_requested());
+        }
+
         Ok(publication::define_publication(state, original, target)?)
     };
 
     job_started(&define(&api, call.key, derive).await?, Vec::new())
+}
+
+/// The refusal of a publication that does not ask for the data. If it continued without the data, its sender might
+/// believe that the data was copied, and delete the original.
+fn data_not_requested() -> Failure {
+    Failure::unprocessable(
+        "with_data_required",
+        "The request does not ask to copy the data.",
+        "This request would replace the data in the other workspace. To keep that data, send it to \
+         `/v1/applications/ID/copies` instead, or add `--code-only` to the command. To replace the data, set \
+         `with_data` to true, or add `--with-data`.",
+    )
 }
 
 async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequest>) -> ApiResult<JobStarted> {

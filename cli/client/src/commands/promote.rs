@@ -1,4 +1,4 @@
-//! `pm app publish --code-only`: deploys what runs in one workspace to another one.
+//! `pm app publish` without `--with-data`: deploys what runs in one workspace to another one.
 
 use clap::Args;
 use common::api::CopyRequest;
@@ -11,7 +11,7 @@ use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
 
-/// Arguments of `pm app publish --code-only`.
+/// Arguments of a publication without data.
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArguments {
     /// The application.
@@ -19,12 +19,15 @@ pub(crate) struct PromoteArguments {
     /// The workspace to deploy to.
     #[arg(long, value_name = "WORKSPACE")]
     pub(crate) to: WorkspaceStub,
+    /// True to copy the settings that the other workspace lacks.
+    #[arg(skip)]
+    pub(crate) with_settings: bool,
     /// Return immediately instead of waiting.
     #[arg(long)]
     pub(crate) detach: bool,
 }
 
-/// Deploys the same package, with the settings and services of the other workspace.
+/// Deploys the same code, with the data of the other workspace.
 pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) -> CommandResult {
     let connection = &Connection::to_workspace(global).await?;
     // The request uses a connection to the other workspace, so that it waits for a job that is in progress there.
@@ -35,9 +38,13 @@ pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) 
         application.name, connection.workspace, arguments.to
     );
 
-    let request = |confirms| CopyRequest { workspace: arguments.to.clone(), with_settings: false, confirms };
+    let with_settings = arguments.with_settings;
+    let request = |confirms| CopyRequest { workspace: arguments.to.clone(), with_settings, confirms };
     let send = async || target.redeploy(&COPY, application.id, &request, &action).await;
     let started = when_idle(&target, &arguments.application, send).await?;
+    if with_settings {
+        connection.inform("The data and the domains stay where they are: only `--with-data` takes them along.");
+    }
     finish(connection, &started, &action, arguments.detach).await
 }
 

@@ -1,6 +1,6 @@
-//! `pm app publish`: takes an application to another workspace, with its settings, its data and its domains.
+//! `pm app publish`: takes an application to another workspace. Its data and its domains go along only on request.
 //!
-//! The cluster does the work, as one job.
+//! The cluster does the work, as one job. Without data, that is the deployment in `promote`.
 
 use std::io::IsTerminal as _;
 
@@ -28,27 +28,32 @@ pub(crate) struct PublishArguments {
     /// The workspace to publish it in.
     #[arg(long, value_name = "WORKSPACE")]
     to: WorkspaceStub,
-    /// Deploy only the built code, with the settings and data that the other workspace has.
+    /// Deploy only the code, and copy none of the settings that the other workspace lacks.
     #[arg(long)]
     code_only: bool,
+    /// Also replace the data in the other workspace with a copy, and move the domains there.
+    #[arg(long, conflicts_with = "code_only")]
+    with_data: bool,
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
 }
 
 pub(crate) async fn run(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
-    if !arguments.code_only {
-        return publish(arguments, global).await;
+    if arguments.with_data {
+        return publish_with_data(arguments, global).await;
     }
+
     let promotion = promote::PromoteArguments {
         application: arguments.application.clone(),
         to: arguments.to.clone(),
+        with_settings: !arguments.code_only,
         detach: arguments.detach,
     };
     promote::run(&promotion, global).await
 }
 
-async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
+async fn publish_with_data(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
     let name = &arguments.application;
     let to = &arguments.to;
     let origin = &Connection::to_workspace(global).await?;
@@ -57,7 +62,7 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
     destination.check_workspace().await?;
     let source = origin.application(name).await?;
 
-    let request = PublishRequest { workspace: to.clone() };
+    let request = PublishRequest { workspace: to.clone(), with_data: true };
     let has_data = source.services.iter().any(|service| service.is_used && service.plugin.as_str() != PARAMETERS)
         || destination.application_if_any(name.as_str()).await?.is_some_and(|existing| existing.current.is_some());
     let send = async || {
@@ -67,7 +72,7 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
         // Unlike other changes, copying or replacing data stops scripts too.
         let needs_consent = std::io::stdin().is_terminal() && comparison.iter().any(Difference::needs_consent);
         if origin.review.asks && (has_data || needs_consent) {
-            let yes_command = command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace);
+            let yes_command = command_with_yes(&format!("app publish {name} --to {to} --with-data"), &source.workspace);
             confirm::ask(
                 "Publishing interrupts the application, or leaves or replaces data.",
                 to.as_str(),

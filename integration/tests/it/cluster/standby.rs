@@ -316,7 +316,7 @@ mod soak {
             assert_eq!(shop.sql("TABLE answers").await?, "42", "{undo}");
         }
         pm("workspace create live").await?;
-        pm("publish shop --to live --yes").await?;
+        pm("publish shop --to live --with-data --yes").await?;
 
         let query = "psql \"$DATABASE_URL\" -qAtc 'TABLE answers'";
         let run = ["--workspace", "live", "run", "shop", "--", "sh", "-c", query];

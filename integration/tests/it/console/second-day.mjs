@@ -154,6 +154,7 @@ async function publishAndUndelete(page) {
   await page.getByRole("link", { name: "Live" }).waitFor();
   await page.goto(shop);
   await inspect(page, modules);
+  await page.getByLabel("Replace the data there").check();
   await press(page, "Publish");
   await agree(page);
   await jobEnds(page, "done");

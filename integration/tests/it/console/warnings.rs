@@ -26,12 +26,13 @@ const WARNED: [(&str, &str); 11] = [
 ];
 
 /// The other forms whose changes the cluster compares. A request for a review shows that they take the same path.
-const OTHERS: [(&str, &str); 15] = [
+const OTHERS: [(&str, &str); 16] = [
     ("scale", "instance_type=web&quantity=2"),
     ("stop", ""),
     ("weight", "version=2&percent=10"),
     ("copy", "workspace=live"),
     ("publish", "workspace=live"),
+    ("publish", "workspace=live&with_data=yes"),
     ("domains", "domain=new.localhost"),
     ("domains/remove", "domain=old.localhost"),
     ("access/maintenance", ""),

@@ -175,7 +175,7 @@ async fn stop_apply_publish_and_undelete(shop: &Driver<'_>, live: &Driver<'_>) -
     pm_line(shop.dev, "workspace create live").await?;
     let expected = [json!("two"), json!("hidden-second"), json!("42"), json!("photo")];
     let keys = ["code", "token", "order", "kept"];
-    pm(shop, "app publish shop --to live --yes").await?;
+    pm(shop, "app publish shop --to live --with-data --yes").await?;
     assert_eq!(live.export().await?, export);
     assert_eq!(state(live, DOMAIN, keys).await?, expected);
 

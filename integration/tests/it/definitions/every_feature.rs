@@ -231,8 +231,8 @@ async fn publish(shop: &Driver<'_>, live: &Driver<'_>) -> Result<()> {
     let workspace = json!({"name": "live", "stub": "live"});
     shop.run("workspace create live", "POST /v1/workspaces", workspace).await?;
 
-    let line = "app publish shop --to live --yes --detach --format json";
-    shop.run(line, "POST /v1/SHOP/publications", json!({"workspace": "live"})).await?;
+    let line = "app publish shop --to live --with-data --yes --detach --format json";
+    shop.run(line, "POST /v1/SHOP/publications", json!({"workspace": "live", "with_data": true})).await?;
 
     check_copy(live, &export).await?;
     let original = visit(shop, &DevProcess::host("shop"), "/state").await?;

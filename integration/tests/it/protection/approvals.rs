@@ -25,7 +25,7 @@ async fn each_command_that_waits_succeeds_after_one_approval() -> Result<()> {
         "cluster hostname apps.example.test",
         "cluster hostname --forget localhost",
         "cluster isolate open 192.0.2.1:80",
-        "app publish shop --to other --yes",
+        "app publish shop --to other --with-data --yes",
         "app delete shop --yes",
     ] {
         with_approval(&dev, line).await?;

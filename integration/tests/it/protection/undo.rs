@@ -44,7 +44,7 @@ const OPERATIONS: &[((&str, &str), &[&str])] = &[
     (key(&crons::ADD), &[ADD_CRON]),
     (key(&crons::REMOVE), &[ADD_CRON, "cron remove shop task{N} --yes"]),
     (key(&crons::START), &[ADD_CRON, "cron run shop task{N}"]),
-    (key(&definitions::PUBLISH), &["--workspace test app publish shop --to default --yes"]),
+    (key(&definitions::PUBLISH), &["--workspace test app publish shop --to default --with-data --yes"]),
     (key(&definitions::ROLL_BACK_CODE), &[DEPLOY, "rollback shop --code-only --yes"]),
     (key(&definitions::SET), &["set shop memory=9{N}M --yes"]),
     (key(&definitions::SET_PREVIEWS), &[CONNECT, "repository previews shop MODE=preview{N}"]),

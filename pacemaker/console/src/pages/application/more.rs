@@ -7,7 +7,7 @@ use axum::Router;
 use common::api::applications::{COPY, DELETE};
 use common::api::repositories::DISCONNECT;
 use common::api::{CopyRequest, NoQuery, definitions, workspaces};
-use common::id::ApplicationId;
+use common::id::{ApplicationId, WorkspaceStub};
 use common::rights::UserRole;
 use common::workspace::Workspace;
 use http::StatusCode;
@@ -17,6 +17,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::field;
 use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -94,12 +95,15 @@ fn other_workspaces(app: &ApplicationPage, targets: &[&Workspace]) -> Markup {
             p .hint { "Deploys the current release with the settings of the application in that workspace." }
             form .inline method="post" action=(app.path("/copy")) { (choice("Workspace")) button { "Deploy" } }
             p .hint {
-                "Publishing also takes the settings, data and domains there. The data there is replaced, and kept for \
-                 a week. Requests wait during the copy, and workers and crons then stop here."
+                "Publishing also copies the settings that are missing there. If you include the data, it replaces the \
+                 data there, which is kept for a week. Requests wait during that copy, and workers and crons then \
+                 stop here."
             }
             form .inline method="post" action=(app.path("/publish")) {
                 (always_reviewed("Publish the application?"))
-                (choice("Workspace to publish in")) button { "Publish" }
+                (choice("Workspace to publish in"))
+                (field("Replace the data there, and move the domains", "with_data").checkbox())
+                button { "Publish" }
             }
         }
     }
@@ -118,11 +122,19 @@ async fn copy(visitor: Visitor, id: ApplicationId, request: CopyRequest) -> Page
     redirect_to_job(&visitor.change(&COPY, id, &request).await?)
 }
 
-async fn publish(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: definitions::PublishRequest,
-) -> PageResult<FormResponse> {
+#[derive(Deserialize)]
+struct PublishForm {
+    workspace: WorkspaceStub,
+    with_data: Option<String>,
+}
+
+async fn publish(visitor: Visitor, id: ApplicationId, form: PublishForm) -> PageResult<FormResponse> {
+    let PublishForm { workspace, with_data } = form;
+    if with_data.as_deref() != Some("yes") {
+        return copy(visitor, id, CopyRequest { workspace, with_settings: true, confirms: None }).await;
+    }
+
+    let request = definitions::PublishRequest { workspace, with_data: true };
     redirect_to_job(&visitor.change(&definitions::PUBLISH, id, &request).await?)
 }
 
