@@ -1,8 +1,8 @@
 //! Decides whether another workspace can run a package, or must build its source again.
 //!
 //! A build gets all variables of its application, and does not report which of them it has written into its files. So
-//! any difference in a variable that a user has set counts. The variables of services and of the platform differ between
-//! all workspaces, so they count only if the build is known to read them.
+//! any difference in a variable that a user has set counts. The variables of services and of the platform differ
+//! between all workspaces, so they count only if the build is known to read them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +84,7 @@ fn build_variables(
 
 /// The variables of services and of the platform that a build is known to have read.
 fn workspace_specific_variables(state: &State, application: &Application, built: &Version) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
+    let mut names: BTreeSet<String> = BTreeSet::new();
     for service in &built.spec.services {
         let kind = service_kinds::kind_of(state, application.id, service).unwrap_or_else(|| service.plugin.clone());
         names.extend(default_variables(kind.as_str()).map(str::to_owned));
