@@ -21,6 +21,7 @@ mod providing;
 pub(crate) mod read_only;
 mod redis;
 mod renewal;
+mod retained;
 mod servers;
 mod settings;
 mod shared_directory;
@@ -93,7 +94,9 @@ type CheckResult = io::Result<String>;
 struct ServiceRequest {
     /// The application that has the service.
     owner: ApplicationId,
-    /// The name of that application.
+    /// The ID from which its account is derived: `owner`, or the ID that the application had before an undelete.
+    account_owner: ApplicationId,
+    /// The name of the application.
     name: ApplicationName,
     service: ServiceSpec,
     /// The number of the valid password.
@@ -281,6 +284,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterCont
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
     let request = ServiceRequest {
         owner: ApplicationId(0),
+        account_owner: ApplicationId(0),
         name: ApplicationName::parse("check").map_err(invalid)?,
         service: ServiceSpec::new(ServiceName::parse("check").map_err(invalid)?, name.clone()),
         password: 0,
@@ -405,6 +409,7 @@ fn request_for(
     let passwords = services::passwords(application);
     Ok(ServiceRequest {
         owner: application.id,
+        account_owner: application.account_owner(&service.name),
         name: application.name.clone(),
         service: service.clone(),
         password: passwords.get(&service.name).copied().unwrap_or_default(),

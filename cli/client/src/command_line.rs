@@ -161,7 +161,7 @@ pub(crate) enum Verb {
     /// Start a stopped application.
     Start(restart::RestartArguments),
     /// Bring back an application that was deleted within the last week, with its settings and data.
-    Undelete(restart::RestartArguments),
+    Undelete(delete::UndeleteArguments),
     /// Print the definition of an application, or of all in the workspace, as YAML.
     Export(definitions::ExportArguments),
     /// Make applications match the definitions in a file.

@@ -125,6 +125,9 @@ pub struct PublishRequest {
 pub struct UndeleteRequest {
     /// The deleted application.
     pub application: ApplicationName,
+    /// The ID that it had, if several deleted applications had this name. The default is the last of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<ApplicationId>,
 }
 
 /// A request to change what previews get.

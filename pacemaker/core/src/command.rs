@@ -166,6 +166,7 @@ commands! {
     services::offers { ChangeOffer }
     services::read_only { AddReadOnlyAccount, AttachReadOnly, RevokeReadOnlyPassword }
     services::renewal { RenewServices }
+    services::retained { ForgetBucket }
     users::accounts {
         #[serde(rename = "InvitePerson")] InviteUser,
         #[serde(rename = "RemovePerson")] RemoveUser,

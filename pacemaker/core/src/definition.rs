@@ -18,6 +18,7 @@ pub(crate) mod restore_hold;
 pub mod returning;
 pub mod stopping;
 pub mod transfer;
+mod undelete;
 pub(crate) mod update;
 pub mod write;
 

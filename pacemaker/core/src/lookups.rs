@@ -11,6 +11,7 @@ pub mod copies;
 pub mod credentials;
 pub mod data_owners;
 pub mod definitions;
+pub mod deletions;
 pub mod file_nodes;
 pub mod jobs;
 pub mod kept_paths;

@@ -4,8 +4,9 @@
 //! a job's step `services` ──service_work──► the leader asks providers ──► RecordServices ──► the job goes on
 //! ```
 //! A deployment creates services, or changes them to match its manifest. Deleting the application removes them with
-//! their data. A service that a later manifest omits stays until then. If the leader dies between the work and its
-//! record, the next leader repeats the work. Backups, standbys and moves of their data are in `data`.
+//! their data, but leaves S3 buckets for a week (`retained`). A service that a later manifest omits stays until then.
+//! If the leader dies between the work and its record, the next leader repeats the work. Backups, standbys and moves of
+//! their data are in `data`.
 
 pub mod attached;
 pub mod cleanup;
@@ -13,6 +14,7 @@ pub mod offers;
 pub mod outdated;
 pub mod read_only;
 pub mod renewal;
+pub mod retained;
 mod shared_directories;
 
 use common::application::{PARAMETERS, ServiceSpec};
@@ -56,6 +58,8 @@ impl LogCommand for RecordServices {
 
         if kind == JobKind::Delete {
             keep_final_backups(change, target.application, |_| true);
+            retained::record_end_of_backups(change, target.application);
+            retained::retain_buckets(change, target.application);
             if let Some(application) = change.application(target.application) {
                 application.services.clear();
             }

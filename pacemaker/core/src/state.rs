@@ -39,7 +39,7 @@ use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
-use crate::records::services::{Offers, ServiceReference};
+use crate::records::services::{Offers, RetainedBucket, ServiceReference};
 use crate::records::settings::{Registry, Sealed};
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
@@ -183,6 +183,9 @@ pub struct State {
     /// The applications that can be undeleted, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) deleted: Vec<DeletedApplication>,
+    /// The S3 buckets of deleted applications, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) retained_buckets: Vec<RetainedBucket>,
     /// The deployments in progress that end with a copy of data, by their targets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) transfers: BTreeMap<ApplicationId, DataTransfer>,

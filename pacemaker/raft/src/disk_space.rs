@@ -106,6 +106,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::RemoveNode(_)
         | Command::DropVersions(_)
         | Command::ForgetDeleted(_)
+        | Command::ForgetBucket(_)
         | Command::DeleteService(_)
         | Command::RemoveServer(_)
         | Command::RecordServices(_)

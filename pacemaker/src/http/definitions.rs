@@ -287,9 +287,14 @@ async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishReques
 async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequest>) -> ApiResult<JobStarted> {
     let workspace = &call.path;
     let name = &call.body.application;
+    let undeletes = call.body.id;
     let derive = |state: &State| {
-        let wanted = deleted::undeleted(state, workspace, name)?;
-        Ok(compile::define(state, workspace, name, wanted, Operation::Transfer(DataSource::FinalBackups))?)
+        let wanted = match undeletes {
+            Some(id) => deleted::undeleted_by_id(state, workspace, name, id)?,
+            None => deleted::undeleted(state, workspace, name)?,
+        };
+        let operation = Operation::Transfer(DataSource::FinalBackups);
+        Ok(Define { undeletes, ..compile::define(state, workspace, name, wanted, operation)? })
     };
     job_started(&define(&api, call.key, derive).await?, Vec::new())
 }

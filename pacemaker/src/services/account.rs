@@ -37,7 +37,7 @@ pub(super) struct Account {
 impl Account {
     pub(super) fn for_request(request: &ServiceRequest) -> io::Result<Self> {
         let offer = request.offer()?;
-        let owner = request.owner;
+        let owner = request.account_owner;
         let service = &request.service.name;
 
         // Another cluster may use the same server.

@@ -76,13 +76,15 @@ impl Provider for Bucket {
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
+        remove_accounts(&request).await?;
+
         let server = server(&request)?;
-        let account = Account::for_request(&request)?;
-        for login in account.logins() {
-            server.remove_account(&login, POLICY_NAME).await?;
+        let bucket = name(&request, &Account::for_request(&request)?);
+        // A repeated request could not list a bucket that is gone. Any other error than "not empty" recurs below.
+        if server.remove_bucket(&bucket).await.is_ok() {
+            return Ok(());
         }
 
-        let bucket = name(&request, &account);
         let objects = server.open(&bucket, server.key())?;
         let locations = objects.list(None).map_ok(|object| object.location);
         let mut deletions = objects.delete_stream(locations.boxed());
@@ -110,6 +112,15 @@ impl Provider for Bucket {
         server.check().await?;
         Ok(format!("S3 at {}", server.endpoint))
     }
+}
+
+/// Deletes the accounts of a bucket with their keys. The objects stay.
+pub(super) async fn remove_accounts(request: &ServiceRequest) -> io::Result<()> {
+    let server = server(request)?;
+    for login in Account::for_request(request)?.logins() {
+        server.remove_account(&login, POLICY_NAME).await?;
+    }
+    Ok(())
 }
 
 fn server(request: &ServiceRequest) -> io::Result<Server> {

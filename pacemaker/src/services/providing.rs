@@ -1,7 +1,7 @@
 //! Carries out what jobs wait for: the leader creates the services of a version, or deletes those of an application.
 //!
-//! The same duty does what no job waits for: it removes services and old passwords (`cleanup`), and gives applications
-//! the new addresses of their servers (`renewal`).
+//! The same duty does what no job waits for: it removes services and old passwords (`cleanup`), deletes expired buckets
+//! (`retained`), and gives applications the new addresses of their servers (`renewal`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,9 +18,10 @@ use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::command::{AbortJob, Command, FailServices, RecordServices};
 use pacemaker_core::lookups::credentials::all_credentials;
+use pacemaker_core::lookups::deletions::retains_bucket;
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::records::services::{RetainedBucket, ServiceReference};
 use pacemaker_core::services::attached;
 use pacemaker_core::services::cleanup::CleanupKind;
 use pacemaker_raft::Proposer;
@@ -34,9 +35,10 @@ use serde_json::{Map, Value};
 use super::cleanup::{BACKOFF, clean_up};
 use super::obstacles::{MissingExtension, PermanentError, ServerAttempts, Wait};
 use super::renewal::renew;
+use super::retained::delete_bucket;
 use super::servers::ManagedService;
 use super::term_proposer::TermProposer;
-use super::{ServiceRequest, provider, read_only, with_timeout};
+use super::{ServiceRequest, bucket, provider, read_only, with_timeout};
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -65,6 +67,7 @@ pub(crate) struct ServiceDuty {
 pub(crate) enum ServiceTaskKey {
     Job(JobId),
     Cleanup(ApplicationId, ServiceName, CleanupKind),
+    Bucket(ApplicationId, ServiceName),
     Renewal(ApplicationId),
 }
 
@@ -74,6 +77,8 @@ pub(crate) enum ServiceTask {
     Job(ServiceWork, JobProgress),
     /// Remove a service or its old passwords. Remembers the delays between attempts.
     Cleanup(ServiceCleanup, Backoff),
+    /// Delete the expired bucket of a deleted application. Remembers the delays between attempts.
+    Bucket(RetainedBucket, Backoff),
     /// Give an application the new addresses of its servers.
     Renewal(ApplicationId),
 }
@@ -114,17 +119,22 @@ impl Duty for ServiceDuty {
             let key = ServiceTaskKey::Cleanup(cleanup.application, service, cleanup.task);
             (key, ServiceTask::Cleanup(cleanup, BACKOFF))
         });
+        let buckets = state.retained_buckets().iter().filter(|bucket| bucket.is_expired).map(|bucket| {
+            let key = ServiceTaskKey::Bucket(bucket.owner, bucket.service.name.clone());
+            (key, ServiceTask::Bucket(bucket.clone(), BACKOFF))
+        });
         let jobs = service_work(state, handled)
             .into_iter()
             .map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, JobProgress::default())));
 
-        renewals.chain(cleanups).chain(jobs).collect()
+        renewals.chain(cleanups).chain(buckets).chain(jobs).collect()
     }
 
     async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
             ServiceTask::Job(work, logged) => self.complete_job(work, logged).await,
             ServiceTask::Cleanup(cleanup, backoff) => clean_up(&self.context, &self.proposer, cleanup, backoff).await,
+            ServiceTask::Bucket(bucket, backoff) => delete_bucket(&self.context, &self.proposer, bucket, backoff).await,
             ServiceTask::Renewal(application) => renew(&self.context, &self.proposer, *application).await,
         }
     }
@@ -354,6 +364,7 @@ impl ServiceDuty {
             let has_secrets = offer.as_ref().is_some_and(|offer| offer.storage.is_none());
             let request = ServiceRequest {
                 owner: work.application,
+                account_owner: managed.account_owner(),
                 name: work.name.clone(),
                 service: service.clone(),
                 password: work.rotations.get(&service.name).copied().unwrap_or_default(),
@@ -381,6 +392,9 @@ impl ServiceDuty {
                         seal(&mut new_credentials, sealer);
                     }
                     credentials.extend([with_provider(service, new_credentials)]);
+                }
+                ServiceGoal::Absent if replica.read(|state| retains_bucket(state, work.application, service)) => {
+                    with_timeout(bucket::remove_accounts(&request)).await.map_err(name_service)?;
                 }
                 ServiceGoal::Absent => with_timeout(provider.remove(request)).await.map_err(name_service)?,
             }

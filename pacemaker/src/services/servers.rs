@@ -129,8 +129,18 @@ impl ManagedService<'_> {
         propose(proposer, command).await
     }
 
+    /// The ID from which the account of the service is derived.
+    pub(super) fn account_owner(&self) -> ApplicationId {
+        self.replica.read(|state| {
+            let application = state.applications().get(&self.owner);
+            application.map_or(self.owner, |application| application.account_owner(&self.service.name))
+        })
+    }
+
     fn password(&self) -> String {
-        password(self.sealer, self.owner, &self.service.name).reveal().to_owned()
+        // MongoDB has only one account, so the application uses this password, and keeps it in an undelete.
+        let owner = if self.service.plugin.as_str() == MONGODB { self.account_owner() } else { self.owner };
+        password(self.sealer, owner, &self.service.name).reveal().to_owned()
     }
 }
 

@@ -5,8 +5,8 @@ use common::api::ApplicationView;
 use common::api::applications::{DELETE, DELETE_WITHOUT_BACKUP};
 use common::api::definitions::{UNDELETE, UndeleteRequest};
 use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
-use common::id::ApplicationName;
-use common::manifest::service::PARAMETERS;
+use common::id::{ApplicationId, ApplicationName, PluginName};
+use common::manifest::service::{BUCKET, PARAMETERS};
 use serde_json::json;
 
 use super::job::finish;
@@ -30,6 +30,19 @@ pub(crate) struct DeleteArguments {
     /// Do not make a final backup of its databases and directories.
     #[arg(long)]
     no_backup: bool,
+}
+
+/// Arguments of `pm app undelete`.
+#[derive(Debug, Args)]
+pub(crate) struct UndeleteArguments {
+    /// The application.
+    application: ApplicationName,
+    /// The ID that it had, if several deleted applications had this name. The default is the last of them.
+    #[arg(long)]
+    id: Option<ApplicationId>,
+    /// Return immediately instead of waiting.
+    #[arg(long)]
+    detach: bool,
 }
 
 /// Asks for confirmation, deletes the application, and waits for it unless `--detach` is given.
@@ -108,10 +121,15 @@ fn confirm(application: &ApplicationView, arguments: &DeleteArguments, action: &
     } else {
         "Only its settings and its last backups are kept, for a week"
     };
+    let has_bucket = services.iter().any(|service| service.kind.as_ref().map(PluginName::as_str) == Some(BUCKET));
+    let buckets = if has_bucket { " Its S3 buckets keep their objects for that week." } else { "" };
     let warning = if versions.is_empty() {
         format!("`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted.")
     } else {
-        format!("All releases of `{name}` in workspace `{workspace}` are stopped and removed{data_loss}. {retention}.")
+        format!(
+            "All releases of `{name}` in workspace `{workspace}` are stopped and removed{data_loss}. \
+             {retention}.{buckets}"
+        )
     };
 
     let flag = if arguments.no_backup { " --no-backup" } else { "" };
@@ -120,9 +138,9 @@ fn confirm(application: &ApplicationView, arguments: &DeleteArguments, action: &
 }
 
 /// `pm app undelete`.
-pub(crate) async fn undo(connection: &Connection, arguments: &super::restart::RestartArguments) -> CommandResult {
+pub(crate) async fn undo(connection: &Connection, arguments: &UndeleteArguments) -> CommandResult {
     let action = format!("undo the deletion of `{}`", arguments.application);
-    let request = UndeleteRequest { application: arguments.application.clone() };
+    let request = UndeleteRequest { application: arguments.application.clone(), id: arguments.id };
     let started = connection.change(&UNDELETE, connection.workspace.clone(), &request, &action).await?;
     finish(connection, &started, &action, arguments.detach).await
 }

@@ -1,5 +1,5 @@
-//! The owner of a PostgreSQL backup. An application that is cloned or undeleted has another role, which takes its place
-//! in privileges and policies.
+//! The owner of a PostgreSQL backup. An application that is cloned has another role, which takes its place in
+//! privileges and policies.
 
 use common::manifest::service::{POSTGRES_BACKUP_START, READ_ONLY_SUFFIX};
 

@@ -139,10 +139,16 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let remaining = storage.list().await?;
-    assert_eq!(remaining["buckets"], serde_json::json!([blog_variables["BUCKET_NAME"]]));
+    assert_eq!(remaining["buckets"], before["buckets"]);
     let accounts = remaining["accounts"].as_object().context("it has accounts")?;
     assert_eq!(accounts.len(), 2, "{accounts:?}");
+    assert_eq!(storage.client(&new_variables, &["keep"]).await?, "InvalidAccessKeyId");
     assert_eq!(storage.client(&blog_variables, &["keep"]).await?, "kept");
+
+    dev.pm(&["app", "undelete", "shop"]).await?.success()?;
+    let undeleted_variables = variables(&dev, "shop").await?;
+    assert_eq!(undeleted_variables["BUCKET_NAME"], new_variables["BUCKET_NAME"]);
+    assert_eq!(storage.client(&undeleted_variables, &["read"]).await?, "kept");
     dev.mark_passed();
     Ok(())
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use common::api::VersionState;
 use common::api::applications::Observation;
-use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,7 @@ use crate::applications::checks::check_idle;
 use crate::applications::delete;
 use crate::definition::deleted::UNDELETE_DESCRIPTION;
 use crate::definition::transfer::{begin_transfer, check_transfer};
+use crate::definition::undelete::{begin_undelete, check_undelete};
 use crate::definition::write::{self, with_definition, write_definition};
 use crate::definition::{compare, previews};
 use crate::jobs::lifecycle::waiting_step;
@@ -50,6 +52,9 @@ pub struct Define {
     /// If given, the job of the release ends with its observation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observation: Option<Observation>,
+    /// For an undelete, the ID that the deleted application had. The default is the last one of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undeletes: Option<ApplicationId>,
 }
 
 /// The operations that replace a definition.
@@ -72,6 +77,10 @@ pub enum Operation {
 }
 
 impl LogCommand for Define {
+    fn needs(&self) -> Option<Feature> {
+        self.undeletes.is_some().then_some(Feature::CompleteUndeletes)
+    }
+
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         AuditMessage::named(state, &self.workspace, &self.application, self.describe())
     }
@@ -93,6 +102,9 @@ impl LogCommand for Define {
         let defined = with_definition(state, application, &self.wanted, change.author.as_deref())?;
         if let Operation::Transfer(source) = self.operation {
             check_transfer(state, &defined, source)?;
+        }
+        if self.is_undelete() {
+            check_undelete(state, &defined, self.undeletes)?;
         }
 
         let outcome = match &self.wanted.code {
@@ -132,12 +144,19 @@ impl LogCommand for Define {
             Operation::Follow(original) => previews::record_followed(change, id, (**original).clone()),
             Operation::Transfer(source) => begin_transfer(change, id, *source, self.before.stopped),
         }
+        if self.is_undelete() {
+            begin_undelete(change, id, self.undeletes);
+        }
 
         Ok(outcome)
     }
 }
 
 impl Define {
+    fn is_undelete(&self) -> bool {
+        self.operation == Operation::Transfer(DataSource::FinalBackups)
+    }
+
     fn needs_release(&self) -> bool {
         let before = &self.before;
         let wanted = &self.wanted;

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use common::assignment::PackageReference;
 use common::id::ApplicationId;
+use common::protocol::Feature;
 
+use crate::definition::undelete::accounts_of;
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
 use crate::lookups::definitions::definition_of;
-use crate::lookups::previews::preview_source;
+use crate::lookups::deletions::is_created_by_platform;
 use crate::records::definitions::DeletedApplication;
 use crate::replay::ReplayRule;
 use crate::state::State;
@@ -28,12 +30,14 @@ pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
     if state.follows(ReplayRule::DeletedApplications)
         && let Some(application) = state.applications.get(&id)
         && application.current.is_some()
-        && application.serves.is_none()
-        && application.copy_of.is_none()
-        && preview_source(state, application).is_none()
+        && !is_created_by_platform(state, application)
     {
         let remembers_servers = state.follows(ReplayRule::DeletedServers);
+        let remembers_accounts = state.supports(Feature::CompleteUndeletes);
         let deleted = DeletedApplication {
+            id: remembers_accounts.then_some(id),
+            accounts: if remembers_accounts { accounts_of(state, application) } else { BTreeMap::new() },
+            backups_until: None,
             workspace: application.workspace,
             name: application.name.clone(),
             definition: definition_of(state, application),

@@ -17,6 +17,7 @@ use crate::instances::desired::{has_no_process, is_silent};
 use crate::jobs::lifecycle::waiting_step;
 use crate::lookups::copies;
 use crate::lookups::definitions::definition_of;
+use crate::lookups::deletions::deleted_with_name;
 use crate::records::applications::{Application, Version};
 use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
 use crate::records::outcome::{Rejection, wait_until};
@@ -80,9 +81,20 @@ pub(crate) fn check_order_ended(state: &State, id: ApplicationId, service: &Serv
     }
 }
 
-/// The newest backup of a service that was made for this reason.
+/// The newest backup of a service that was made for this reason. Final backups are those of the deleted application
+/// that is coming back, and not those of a later application with the same name.
 pub fn backup_for(state: &State, id: ApplicationId, service: &ServiceName, reason: BackupReason) -> Option<u64> {
-    let matching = copies::backups_of(state, id, service)?.kept.iter().filter(|backup| backup.occasion == Some(reason));
+    let application = state.applications.get(&id)?;
+    let until = if reason == BackupReason::Deletion {
+        deleted_with_name(state, application.workspace, &application.name).pop().and_then(|last| last.backups_until)
+    } else {
+        None
+    };
+
+    let matching = copies::backups_of(state, id, service)?
+        .kept
+        .iter()
+        .filter(|backup| backup.occasion == Some(reason) && until.is_none_or(|until| backup.at <= until));
     Some(matching.max_by_key(|backup| backup.at)?.number)
 }
 

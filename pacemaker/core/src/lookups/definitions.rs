@@ -28,7 +28,7 @@ pub fn definition_of(state: &State, application: &Application) -> Definition {
         crons_changed: _, cron_key: _, gone: _, services: _, data_node: _, is_held: _, has_files: _, lost: _,
         last_builder: _, serves: _, upgrade: _, old_data: _, replication: _, file_standby: _, servers: _,
         backups: _, rotations: _, detached: _, borrowed: _, services_being_removed: _, exempt_services: _,
-        origins: _, carry_over: _, read_only_passwords: _,
+        origins: _, carry_over: _, read_only_passwords: _, account_owners: _,
         scalings: _, expires: _, is_resuming: _, needs_release: _, last_set: _, followed: _, page_check: _,
         watch: _, trouble: _, update: _, update_sets: _, protection: _, server_major: _, fallback_until: _,
         scaled_quantities: _, restore_hold: _, has_older_queue: _, is_air_gapped: _, server_settings: _,

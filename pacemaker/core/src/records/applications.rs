@@ -159,6 +159,9 @@ pub struct Application {
     /// The valid password of each service, unless it is the first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rotations: BTreeMap<ServiceName, Rotation>,
+    /// The services whose accounts it has taken over in an undelete, each with the application that first had it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub account_owners: BTreeMap<ServiceName, ApplicationId>,
     /// The databases that have a read-only account, each with the number of its valid password.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub read_only_passwords: BTreeMap<ServiceName, Generation>,
@@ -505,6 +508,7 @@ impl Application {
             servers: BTreeMap::new(),
             backups: BTreeMap::new(),
             rotations: BTreeMap::new(),
+            account_owners: BTreeMap::new(),
             read_only_passwords: BTreeMap::new(),
             attached: Vec::new(),
             detached: BTreeMap::new(),
@@ -529,6 +533,11 @@ impl Application {
             update: None,
             update_sets: BTreeMap::new(),
         }
+    }
+
+    /// The ID from which the account of a service is derived. It is the application's own, except after an undelete.
+    pub fn account_owner(&self, service: &ServiceName) -> ApplicationId {
+        self.account_owners.get(service).copied().unwrap_or(self.id)
     }
 
     /// Adds an origin, or marks it as the newest.

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::records::notifications::Subscription;
 use crate::records::repositories::Repository;
 use crate::records::rules::AccessRules;
+use crate::records::services::AccountIdentity;
 use crate::records::settings::{Sealed, Value};
 
 /// All that users have specified for an application. It is a view of other records: see `crate::definition`.
@@ -138,6 +139,15 @@ pub struct Previews {
 /// A deleted application that can be brought back.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeletedApplication {
+    /// The ID that it had. None if it was deleted before format 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<ApplicationId>,
+    /// The account of each service that is on a server. Kept files may contain its name and its password.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub accounts: BTreeMap<ServiceName, AccountIdentity>,
+    /// Final backups with later data than this belong to another application that has reused the name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups_until: Option<Timestamp>,
     /// The deleted application's workspace.
     pub workspace: WorkspaceId,
     /// The deleted application's name.

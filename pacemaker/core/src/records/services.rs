@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::id::{ApplicationId, NodeId, PluginName, ServiceName, VersionNumber, WorkspaceStub};
+use common::application::ServiceSpec;
+use common::id::{ApplicationId, ApplicationName, NodeId, PluginName, ServiceName, VersionNumber, WorkspaceStub};
 use common::shared_directory::SharedStorage;
+use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::records::settings::Sealed;
@@ -80,6 +82,30 @@ pub struct Rotation {
     pub since: VersionNumber,
     /// Passwords with a lower number than this are revoked.
     pub retired: u32,
+}
+
+/// The numbers from which the name and the password of a service's account are derived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountIdentity {
+    /// The application that the account was first created for.
+    pub owner: ApplicationId,
+    /// The number of the password.
+    pub password: u32,
+}
+
+/// The S3 bucket of a deleted application. It stays on its server, without any keys, so that an undelete can use it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RetainedBucket {
+    /// The application that its account was first created for.
+    pub owner: ApplicationId,
+    /// The deleted application's name.
+    pub application: ApplicationName,
+    /// The service.
+    pub service: ServiceSpec,
+    /// The end of the week for which it is kept.
+    pub expires: Timestamp,
+    /// True once the log has ended that week. Only then may the leader delete the objects.
+    pub is_expired: bool,
 }
 
 /// The source and the target of a move.

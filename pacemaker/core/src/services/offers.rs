@@ -75,7 +75,8 @@ impl LogCommand for ChangeOffer {
         }
 
         // Applications have their data where the offer was until now, unless that data has been moved.
-        let has_data_in_place = !users.is_empty() && !self.is_moved;
+        let has_buckets = change.state.retained_buckets.iter().any(|bucket| bucket.service.plugin == *name);
+        let has_data_in_place = (!users.is_empty() || has_buckets) && !self.is_moved;
         shared_directories::check_storage(offer, if has_data_in_place { before } else { None })?;
         if let Some(before) = before
             && has_data_in_place

@@ -22,6 +22,7 @@ mod risks;
 mod rollbacks;
 mod scaling;
 mod stopping;
+mod undeletes;
 mod undo;
 mod untouched;
 mod watches;

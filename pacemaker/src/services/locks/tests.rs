@@ -86,6 +86,7 @@ impl Server {
         };
         let request = ServiceRequest {
             owner: ApplicationId(1),
+            account_owner: ApplicationId(1),
             name: ApplicationName::parse("shop").unwrap(),
             service: ServiceSpec::new(ServiceName::parse("db").unwrap(), plugin),
             password: 0,

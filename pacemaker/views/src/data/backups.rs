@@ -21,10 +21,11 @@ use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::backups::orders::OrderStage;
 
-/// True if a backup of a deleted service has been kept long enough.
+/// True if a backup or a bucket of a deleted service has been kept long enough.
 pub fn has_expired_final_backups(state: &State, now: Timestamp) -> bool {
     state.final_backups().iter().any(|final_backup| final_backup.backup.expires <= Some(now))
         || state.deleted_applications().iter().any(|deleted| deleted.expires <= now)
+        || state.retained_buckets().iter().any(|bucket| !bucket.is_expired && bucket.expires <= now)
 }
 
 /// True while a directory waits for the backups of the databases, or a loaded backup for the rest of its set.

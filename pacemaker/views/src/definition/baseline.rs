@@ -16,12 +16,14 @@ use pacemaker_core::definition::operations::union;
 use pacemaker_core::definition::transfer;
 use pacemaker_core::lookups::backups;
 use pacemaker_core::lookups::definitions::{self, definition_of};
+use pacemaker_core::lookups::deletions::{deleted_with_name, retains_bucket};
 use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, VersionGoal};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::users::Scope;
 
+use crate::definition::deleted::advice_for_reused_name;
 use crate::definition::release_effects::{self, ReleaseChange, unpromoted_release_note};
 use crate::definition::returning::{self, silenced_channels};
 use crate::definition::risks::{endangered_data, opened_access};
@@ -245,12 +247,20 @@ impl Baseline {
 
         if transfer.source == DataSource::FinalBackups {
             let without_backup = wanted.used_services().filter(|service| {
+                let has_its_bucket = application.account_owners.contains_key(&service.name)
+                    && retains_bucket(state, application.id, service);
                 service.has_data()
+                    && !has_its_bucket
                     && transfer::backup_for(state, application.id, &service.name, BackupReason::Deletion).is_none()
             });
             effects.extend(without_backup.map(|service| {
                 Effect::note(format!("`{}` has no backup, and starts empty", service.name), Some(Risk::LosesData))
             }));
+
+            // The last one is the application that comes back.
+            let mut others = deleted_with_name(state, application.workspace, &application.name);
+            others.pop();
+            effects.extend(advice_for_reused_name(state, application, &others).map(|text| Effect::note(text, None)));
         }
 
         let routes = wanted

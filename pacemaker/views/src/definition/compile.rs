@@ -50,6 +50,7 @@ pub fn define(
         operation,
         cron_key: None,
         observation: None,
+        undeletes: None,
     })
 }
 

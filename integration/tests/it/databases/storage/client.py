@@ -4,6 +4,7 @@ client.py found          makes the account that makes others; prints its key
 client.py strand LOGIN   makes one more key for an account
 client.py show           prints the buckets, and the accounts with their keys
 client.py keep           puts an object into $BUCKET_NAME and reads it; prints what comes of it
+client.py read           prints the object that `keep` has put there
 """
 import json
 import os
@@ -54,6 +55,11 @@ def keep():
         print(objects.get_object(**place)["Body"].read().decode())
     except ClientError as error:
         print(error.response["Error"]["Code"])
+
+
+def read():
+    stored = boto3.client("s3").get_object(Bucket=os.environ["BUCKET_NAME"], Key="letters/ä.txt")
+    print(stored["Body"].read().decode())
 
 
 if __name__ == "__main__":

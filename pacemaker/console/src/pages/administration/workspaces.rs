@@ -113,6 +113,7 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
         h2 { "Undo a deletion" }
         (fields_form(&path("undelete"), "Bring back", &[
             field("Deleted application", "application").required().hint("Within a week, with its data."),
+            field("Former ID", "id").hint("Optional: only if the name was used more than once."),
         ]))
         @if rights.everywhere(UserRole::Admin) { (limits_form(&workspace, &path("limits"))) }
     };
@@ -178,7 +179,16 @@ async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult
     redirect(PATH)
 }
 
-async fn undelete(visitor: Visitor, stub: WorkspaceStub, request: UndeleteRequest) -> PageResult<FormResponse> {
+#[derive(Deserialize)]
+struct UndeleteForm {
+    application: String,
+    #[serde(default)]
+    id: String,
+}
+
+async fn undelete(visitor: Visitor, stub: WorkspaceStub, form: UndeleteForm) -> PageResult<FormResponse> {
+    let id = non_empty(&form.id).map(parse).transpose()?;
+    let request = UndeleteRequest { application: parse(&form.application)?, id };
     let started = visitor.change(&UNDELETE, stub, &request).await?;
     redirect(format!("/jobs/{}", started.job))
 }

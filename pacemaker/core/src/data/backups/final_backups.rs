@@ -27,7 +27,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// Drops the backups of deleted services that have been kept long enough.
+/// Drops the backups of deleted services that have been kept long enough, and lets the leader delete such buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpireFinalBackups {}
 
@@ -40,6 +40,9 @@ impl LogCommand for ExpireFinalBackups {
         let now = Some(change.now());
         change.state.final_backups.retain(|final_backup| final_backup.backup.expires > now);
         change.state.deleted.retain(|deleted| Some(deleted.expires) > now);
+        for bucket in &mut change.state.retained_buckets {
+            bucket.is_expired |= Some(bucket.expires) <= now;
+        }
         Ok(Outcome::Done)
     }
 }

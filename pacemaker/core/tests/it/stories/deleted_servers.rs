@@ -83,6 +83,7 @@ fn undeleted_application_gets_the_stored_toolchain_of_its_upgraded_server() {
         operation: Operation::Transfer(DataSource::FinalBackups),
         cron_key: None,
         observation: None,
+        undeletes: None,
     };
     let job = job_of(&world.apply(&Command::Define(undelete)).unwrap());
 
