@@ -46,6 +46,17 @@ impl ProjectFolder {
     pub fn or(self, other: Self) -> Self {
         Self { directory: self.directory.or(other.directory), manifest: self.manifest.or(other.manifest) }
     }
+
+    /// The folder after a request. A path that the request omits stays. An empty path, or `.`, returns to the default.
+    #[must_use]
+    pub fn changed_by(self, request: Self) -> Self {
+        let change = |present: Option<String>, requested: Option<String>| match requested.as_deref() {
+            None => present,
+            Some("" | ".") => None,
+            Some(_) => requested,
+        };
+        Self { directory: change(self.directory, request.directory), manifest: change(self.manifest, request.manifest) }
+    }
 }
 
 /// A task: fetch a commit and deploy it.
@@ -193,4 +204,27 @@ pub fn token_name(application: &str, suffix: &str) -> String {
 /// True if an author is a token that deploys a repository.
 pub fn is_token_name(author: &str) -> bool {
     author.starts_with(TOKEN_PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn path_of_a_folder_stays_unless_a_request_names_it() {
+        let folder = |directory: Option<&str>, manifest: Option<&str>| ProjectFolder {
+            directory: directory.map(str::to_owned),
+            manifest: manifest.map(str::to_owned),
+        };
+        let present = folder(Some("site"), Some("live.yml"));
+
+        for (request, expected) in [
+            (folder(None, None), present.clone()),
+            (folder(Some("shop"), None), folder(Some("shop"), Some("live.yml"))),
+            (folder(Some("."), None), folder(None, Some("live.yml"))),
+            (folder(None, Some("")), folder(Some("site"), None)),
+        ] {
+            assert_eq!(present.clone().changed_by(request), expected);
+        }
+    }
 }

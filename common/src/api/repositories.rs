@@ -89,12 +89,13 @@ pub struct ConnectRepository {
     pub url: String,
     /// The branch to deploy, or `HEAD` for the main branch. If omitted, it stays as it is, or is `HEAD` at first.
     pub branch: Option<String>,
-    /// The place of the application in the repository.
+    /// The place of the application in the repository. An omitted path stays as it is, and an empty path resets it.
     #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
     pub folder: ProjectFolder,
-    /// True if each open pull request gets its own workspace.
+    /// True if each open pull request gets its own workspace. If omitted, it stays as it is, or is false at first.
     #[serde(default)]
-    pub has_previews: bool,
+    #[schemars(with = "bool")]
+    pub has_previews: Option<bool>,
     /// True if visitors of new previews need not sign in. If omitted, it stays as it is, or is false at first.
     pub has_public_previews: Option<bool>,
     /// The credential for reading the repository. If omitted, the one stored for the same URL is kept.

@@ -47,8 +47,12 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     check_url(&wanted.url)?;
 
+    // Whatever the request omits stays, even if it was set a moment ago through another pacemaker.
+    api.catch_up().await;
     let before = api.read(|state| known_repository(state, &wanted).cloned());
     wanted.branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone()).filter(|branch| branch != HEAD);
+    wanted.folder = before.as_ref().map(|before| before.folder.clone()).unwrap_or_default().changed_by(wanted.folder);
+    let has_previews = has_previews(before.as_ref(), &wanted)?;
     let mut watch = api.read(|state| watch_of(state, &wanted))?;
     let is_replaced = |state: &State| Some(commits::is_branch_replaced(state.deployed_to(workspace, name)?));
     let keeps_release = api.read(is_replaced) == Some(true);
@@ -67,7 +71,7 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
     let repository = Repository {
         url: wanted.url,
         branch: wanted.branch,
-        has_previews: wanted.has_previews,
+        has_previews,
         has_private_previews,
         rehearses,
         requires_pass,
@@ -157,16 +161,21 @@ fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<
     }
 }
 
-/// A new connection polls. An existing connection keeps its options, and what it knows about its branch.
+/// A new connection polls. An existing connection keeps its options, and at the same address also what it knows
+/// about its branch.
 fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
-    let existing = known_repository(state, wanted).filter(|existing| existing.url == wanted.url);
-    let mut watch =
-        existing.map_or_else(|| Watch { polls: true, ..Watch::default() }, |existing| existing.watch.clone());
-    watch.polls = wanted.polls.unwrap_or(watch.polls);
-    watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(watch.waits_for_checks);
+    let before = known_repository(state, wanted);
+    let existing = before.filter(|existing| existing.url == wanted.url);
+    let polled = before.is_none_or(|before| before.watch.polls);
+    let waited_for_checks = before.is_some_and(|before| before.watch.waits_for_checks);
+
+    let mut watch = existing.map(|existing| existing.watch.clone()).unwrap_or_default();
+    watch.polls = wanted.polls.unwrap_or(polled);
+    watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(waited_for_checks);
 
     if watch.waits_for_checks && Forge::GitHub.api_of(&wanted.url).is_none() {
-        let reason = "Checks are read with the forge's API, so connect the repository by its https address.";
+        let reason = "Checks are read with the forge's API, so connect the repository by its https address, \
+                      or add `--wait-for-checks=false`.";
         return Err(Failure::bad_request("repository_invalid", reason));
     }
 
@@ -197,11 +206,21 @@ async fn remove_hook(api: &Api, id: ApplicationId, repository: &Repository) {
     }
 }
 
-/// Previews are private, unless the request says otherwise or this repository already has public previews.
+/// True if pull requests get previews.
+fn has_previews(before: Option<&Repository>, wanted: &ConnectRepository) -> ApiResult<bool> {
+    let had_previews = before.is_some_and(|before| before.has_previews);
+    let has_previews = wanted.has_previews.unwrap_or(had_previews);
+    if !has_previews && wanted.has_public_previews == Some(true) {
+        let reason = "Previews are off, so they cannot be public: add `--pull-requests`.";
+        return Err(Failure::bad_request("repository_invalid", reason));
+    }
+    Ok(has_previews)
+}
+
+/// Previews are private, unless the request says otherwise or the application already has public previews.
 fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     let existing = known_repository(state, wanted);
-    let were_public = existing
-        .is_some_and(|existing| existing.url == wanted.url && existing.has_previews && !existing.has_private_previews);
+    let were_public = existing.is_some_and(|existing| existing.has_previews && !existing.has_private_previews);
     !wanted.has_public_previews.unwrap_or(were_public)
 }
 

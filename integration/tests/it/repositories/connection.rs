@@ -77,7 +77,7 @@ async fn empty_credentials_do_not_replace_a_token() -> Result<()> {
 
 /// B9
 #[tokio::test]
-async fn omitted_branch_stays_until_head_is_chosen() -> Result<()> {
+async fn omitted_options_stay_until_they_are_named() -> Result<()> {
     let (dev, forge) = start().await?;
     connect(&dev, &forge, &PRODUCTION).await?;
 
@@ -86,7 +86,7 @@ async fn omitted_branch_stays_until_head_is_chosen() -> Result<()> {
 
         let view = view(&dev).await?;
         assert_eq!(view.branch.as_deref(), Some("production"));
-        assert!(view.polls && !view.has_previews, "{view:?}");
+        assert!(view.polls && view.has_previews, "{view:?}");
         assert_eq!(body(&dev, "shop").await?, "released");
     }
 
@@ -98,12 +98,12 @@ async fn omitted_branch_stays_until_head_is_chosen() -> Result<()> {
 }
 
 #[tokio::test]
-async fn dry_run_names_the_options_that_would_be_reset() -> Result<()> {
+async fn dry_run_names_the_options_that_would_change() -> Result<()> {
     let (dev, forge) = start().await?;
     connect(&dev, &forge, &PRODUCTION).await?;
     let before = view(&dev).await?;
 
-    let changes = connect_again(&dev, &forge.url, "--dry-run").await?.stdout;
+    let changes = connect_again(&dev, &forge.url, "--pull-requests=false --dry-run").await?.stdout;
 
     assert!(changes.contains("`previews`: private → off"), "{changes}");
     assert!(!changes.contains("`branch`"), "{changes}");

@@ -203,7 +203,7 @@ async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> R
     gitea.set_status(&commit, "tests", "success").await?;
     wait_for_reason(&dev, "the last deployment failed").await?;
 
-    gitea.connect(&dev, "third", "--wait-for-checks").await?;
+    gitea.connect(&dev, "third", "--dir=.").await?;
 
     wait_for_body(&dev, "corrected").await?;
     let requests = |path: &str| fs::read_to_string(dev.directory().join(LOG)).map(|log| log.matches(path).count());

@@ -34,7 +34,7 @@ fn unreadable(repository: &Repository, name: &str) -> Option<HeldCommit> {
     } else if let Some(url) = &repository.watch.findings.renamed_to {
         // As long as the forge redirects, a new name holds nothing back.
         reason += &format!("; it was renamed to {url}");
-        let connect = connect_command(repository, name, url);
+        let connect = connect_command(name, url);
         next = format!("`{connect}` uses the new address; if it is private, add `--user NAME`");
         HoldCause::Renamed
     } else {
@@ -63,7 +63,7 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
         Verdict::Failed(names) => (FailedChecks, format!("has failed its checks: {names}")),
         Verdict::TimedOut(names) => (FailedChecks, format!("has checks that did not end within two hours: {names}")),
         Verdict::Unchecked => {
-            let connect = connect_command(repository, name, &repository.url);
+            let connect = connect_command(name, &repository.url);
             next += &format!("; if you have removed CI, run `{connect} --wait-for-checks=false`");
             let reason = "has no checks, and may include commits that have not passed theirs";
             (FailedChecks, reason.to_owned())
@@ -105,22 +105,7 @@ fn failed_deployment(application: &Application, repository: &Repository, name: &
     })
 }
 
-/// The command that connects to `url`, with the options that would otherwise be reset.
-fn connect_command(repository: &Repository, name: &str, url: &str) -> String {
-    let mut command = format!("pm repository connect {name} {}", quoted(url));
-    let folder = &repository.folder;
-    for (flag, value) in [("dir", &folder.directory), ("manifest", &folder.manifest)] {
-        if let Some(value) = value.as_deref().map(quoted) {
-            command += &format!(" --{flag}={value}");
-        }
-    }
-
-    if url != repository.url && repository.watch.waits_for_checks {
-        command += " --wait-for-checks";
-    }
-    if repository.has_previews {
-        command += " --pull-requests";
-    }
-
-    command
+/// The command that connects to `url`.
+fn connect_command(name: &str, url: &str) -> String {
+    format!("pm repository connect {name} {}", quoted(url))
 }

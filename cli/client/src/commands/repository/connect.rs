@@ -25,7 +25,8 @@ use crate::terminal::value;
   pm repository connect shop https://github.com/acme/shop.git --user acme     # asks for a token
   pm repository connect shop git@github.com:acme/shop.git                     # creates a deploy key
 The cluster keeps the credentials, and never shows them. With a user and a token, it also creates the webhook,
-and reports the status of each commit to the forge.")]
+and reports the status of each commit to the forge.
+If you connect again, the options that you omit stay. `--dir .` and `--manifest=` return to the defaults.")]
 pub(crate) struct ConnectArguments {
     /// The application; it need not be deployed yet.
     application: ApplicationName,
@@ -39,11 +40,12 @@ pub(crate) struct ConnectArguments {
     folder: FolderArguments,
     #[command(flatten)]
     credentials: KeyArguments,
-    /// Deploy each open pull request to a workspace of its own.
-    #[arg(long)]
-    pull_requests: bool,
+    /// Deploy each open pull request to a workspace of its own [default: as before, or false].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = value::boolean)]
+    pull_requests: Option<bool>,
     /// Let anyone open new previews, without signing in [default: as before, or false].
-    #[arg(long, requires = "pull_requests", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true", value_parser = value::boolean)]
     public_previews: Option<bool>,
     /// Also look for new commits every five minutes [default: as before, or true].

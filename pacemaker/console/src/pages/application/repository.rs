@@ -7,6 +7,7 @@ use common::api::applications::VIEW as APPLICATION;
 use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, VIEW};
 use common::api::{JobFilter, NoQuery, jobs};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
+use common::repository::ProjectFolder;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -188,10 +189,10 @@ fn unchanged_connection(app: &ApplicationPage, repository: &RepositoryView) -> P
         workspace: app.view.workspace.clone(),
         application: name.map_err(|error| Refusal::invalid("Could not change the repository.", error.to_string()))?,
         url: repository.url.clone(),
-        branch: repository.branch.clone(),
-        has_previews: repository.has_previews,
+        branch: None,
+        has_previews: None,
         has_public_previews: None,
-        folder: repository.folder.clone(),
+        folder: ProjectFolder::default(),
         keys: None,
         hook_secret: None,
         polls: None,

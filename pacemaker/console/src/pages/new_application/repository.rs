@@ -105,10 +105,10 @@ pub(super) async fn connection(
         application: form.name.clone(),
         hook_secret: hook_secret(visitor, existing, &task.url).await?,
         url: task.url,
-        // The form shows the present branch, so an empty field is a deliberate choice of the main branch.
+        // The form shows the present branch and paths, so an empty field is a deliberate choice of the default.
         branch: task.branch.or_else(|| Some(HEAD.to_owned())),
-        folder: task.folder,
-        has_previews: form.values.has("previews"),
+        folder: task.folder.or(ProjectFolder { directory: Some(String::new()), manifest: Some(String::new()) }),
+        has_previews: Some(form.values.has("previews")),
         has_public_previews: None,
         polls: None,
         waits_for_checks: None,

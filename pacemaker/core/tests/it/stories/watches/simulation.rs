@@ -444,7 +444,7 @@ fn renamed_repository_is_reported_once_its_old_address_fails() {
 
     let held = held_commit(&project.world.state, project.application).unwrap();
     assert_eq!(held.cause, HoldCause::Renamed);
-    assert!(held.next.unwrap().contains(" --wait-for-checks --pull-requests`"));
+    assert!(held.next.unwrap().contains("` uses the new address"));
 }
 
 #[test]
