@@ -58,10 +58,10 @@ pub struct Document {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApplicationDocument {
-    /// The ID of its source and manifest. The manifest is not exported, because it may contain passwords.
+    /// The ID of the source and manifest for an application that has no code yet. It is never exported.
     #[serde(skip_serializing_if = "is_default")]
     pub code: Option<String>,
-    /// The image of each type that runs one from a registry.
+    /// The images that types should run. They are never exported, so that an old file cannot undo an update.
     #[serde(skip_serializing_if = "is_default")]
     pub images: BTreeMap<InstanceTypeName, String>,
     /// The values of `pm set` for each type.

@@ -77,7 +77,7 @@ fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &Applica
 
     let mut wanted = definition::definition(state, workspace, name);
     if let Some(id) = &document.code
-        && wanted.code.as_ref().is_none_or(|code| code.id() != *id)
+        && wanted.code.is_none()
     {
         let code = readable(state, caller)
             .filter(|application| application.name.is_same(name.as_str()))

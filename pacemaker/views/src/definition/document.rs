@@ -12,7 +12,7 @@ use common::manifest::service::{ATTACHED, FILESYSTEM, PARAMETERS};
 use pacemaker_core::command::Rejection;
 use pacemaker_core::definition::invalid;
 use pacemaker_core::definition::operations::{merge, union};
-use pacemaker_core::records::definitions::{Code, Definition, Previews, Variables};
+use pacemaker_core::records::definitions::{Definition, Previews, Variables};
 use pacemaker_core::records::rules::AccessRules;
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::text::truncate_message;
@@ -28,12 +28,11 @@ pub enum Unmentioned {
     Prune,
 }
 
-/// The definition without its secrets.
+/// The definition without its secrets. The code and the images are left out too, because applying the document later
+/// would undo the deployments since the export.
 pub fn export(definition: Definition) -> ApplicationDocument {
-    let images =
-        definition.types().filter_map(|spec| Some((spec.name.clone(), spec.image_reference()?.to_owned()))).collect();
     let Definition {
-        code,
+        code: _,
         overrides,
         variables,
         quantities,
@@ -55,8 +54,8 @@ pub fn export(definition: Definition) -> ApplicationDocument {
     let (variables, secrets) = export_variables(variables);
     let (preview_variables, preview_secrets) = export_variables(previews.variables);
     ApplicationDocument {
-        code: code.as_ref().map(Code::id),
-        images,
+        code: None,
+        images: BTreeMap::new(),
         set: overrides,
         variables,
         secrets,
@@ -82,10 +81,10 @@ pub fn export(definition: Definition) -> ApplicationDocument {
     }
 }
 
-/// The definition that a document asks for. The caller has looked up its code.
+/// The definition that a document asks for. If the application has no code, the caller has looked it up.
 ///
 /// # Errors
-/// If a value is not valid, or the document names a secret that the application lacks.
+/// If a value is not valid, or the document names other code, or a secret that the application lacks.
 pub fn applied(
     mut definition: Definition,
     document: ApplicationDocument,
@@ -120,7 +119,7 @@ pub fn applied(
         }
     }
     for (name, service) in document.services {
-        import_service(&mut definition, name, service)?;
+        import_service(&mut definition, name, service, unmentioned)?;
     }
 
     Ok(Definition {
@@ -183,6 +182,14 @@ fn pruned(mut definition: Definition, document: &ApplicationDocument) -> Definit
 }
 
 fn check_document(definition: &Definition, document: &ApplicationDocument) -> Result<(), Rejection> {
+    if let (Some(named), Some(running)) = (&document.code, &definition.code)
+        && *named != running.id()
+    {
+        return Err(invalid(
+            "the file names code that is not running, so it is probably out of date. Remove `code` and `images` from \
+             it. To return to earlier code, use `pm rollback`",
+        ));
+    }
     if document.stopped > Some(Stopped::Background) {
         return Err(invalid("`stopped` is either `all` or `background`"));
     }
@@ -223,13 +230,23 @@ fn check_document(definition: &Definition, document: &ApplicationDocument) -> Re
     ))))
 }
 
-fn import_service(definition: &mut Definition, name: ServiceName, document: ServiceDocument) -> Result<(), Rejection> {
-    let env = document.env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
+fn import_service(
+    definition: &mut Definition,
+    name: ServiceName,
+    document: ServiceDocument,
+    unmentioned: Unmentioned,
+) -> Result<(), Rejection> {
+    let env: BTreeMap<String, String> =
+        document.env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
     match definition.services.iter_mut().find(|service| service.name == name) {
         Some(existing) if export_service(existing) == document => {}
         Some(existing) if existing.plugin == document.plugin => {
-            existing.env = env;
-            existing.extensions = document.extensions;
+            if unmentioned == Unmentioned::Prune {
+                existing.env.clear();
+                existing.extensions.clear();
+            }
+            existing.env.extend(env);
+            existing.extensions = union(std::mem::take(&mut existing.extensions), document.extensions);
         }
         Some(existing) => {
             return Err(invalid(format!(

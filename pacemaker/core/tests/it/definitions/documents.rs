@@ -1,16 +1,17 @@
-//! Secrets and passwords in the documents of `pm app export` and `pm app apply`.
+//! Code, services, secrets and passwords in the documents of `pm app export` and `pm app apply`.
 
 use common::api::comparison::{Part, Risk};
 use common::api::documents::ApplicationDocument;
+use common::manifest::runtime::IMAGE;
 use common::secret::Secret;
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::definition::document::{self, Unmentioned};
 
-use super::generators::{SECRET, sealed};
+use super::generators::{SECRET, outside_service, sealed};
 use super::risks::risks;
-use super::{DEFAULT, definition, edit, manifest, requests, run, world_with};
+use super::{DEFAULT, definition, deploy, edit, image_manifest, manifest, requests, run, world_offering, world_with};
 
 fn with_variable(name: &str, value: Value) -> Definition {
     Definition { variables: [(name.to_owned(), value)].into(), ..Definition::default() }
@@ -56,4 +57,44 @@ fn pruning_passwords_opens_access_even_if_the_new_release_has_a_login() {
 
     assert_eq!(risks(&comparison), [(Risk::OpensAccess, Part::Access, "web")]);
     assert!(definition(&world, DEFAULT).types().any(|instance_type| instance_type.rules.login));
+}
+
+#[test]
+fn old_export_does_not_bring_back_its_code_or_its_images() {
+    let mut world = world_offering(1, IMAGE, &["1", "network"]);
+    deploy(&mut world, DEFAULT, &image_manifest(1));
+    let exported = document::export(definition(&world, DEFAULT));
+    deploy(&mut world, DEFAULT, &image_manifest(2));
+    let current = definition(&world, DEFAULT);
+
+    let wanted = document::applied(current.clone(), exported, Unmentioned::Prune).unwrap();
+
+    assert_eq!(wanted.code, current.code);
+}
+
+#[test]
+fn file_that_names_earlier_code_is_refused() {
+    let mut world = world_with(&manifest("", "", ""));
+    let code = definition(&world, DEFAULT).code.map(|code| code.id());
+    deploy(&mut world, DEFAULT, &manifest("", "health: {path: /up}", ""));
+    let document = ApplicationDocument { code, ..ApplicationDocument::default() };
+
+    let refusal = document::applied(definition(&world, DEFAULT), document, Unmentioned::Keep).unwrap_err();
+
+    assert!(refusal.message.contains("Remove `code`"), "{refusal}");
+}
+
+#[test]
+fn variables_of_a_service_stay_unless_the_file_is_pruned() {
+    let mut service = outside_service(0);
+    let without_variable = Definition { services: vec![service.clone()], ..Definition::default() };
+    service.env.insert("STORE_ADDRESS".to_owned(), "{url}".to_owned());
+    let current = Definition { services: vec![service], ..Definition::default() };
+    let document = document::export(without_variable.clone());
+
+    let kept = document::applied(current.clone(), document.clone(), Unmentioned::Keep).unwrap();
+    let pruned = document::applied(current.clone(), document, Unmentioned::Prune).unwrap();
+
+    assert_eq!(kept.services, current.services);
+    assert_eq!(pruned.services, without_variable.services);
 }

@@ -233,6 +233,7 @@ fn delete_and_undelete(world: &mut World, workspace: &str) -> Result<(), Rejecti
         let after = definition(world, workspace);
         assert_eq!(after.variables, before.variables);
         assert_eq!(after.access, before.access);
+        assert_eq!(after.code.as_ref().map(|code| &code.manifest), before.code.as_ref().map(|code| &code.manifest));
         assert_eq!(document::export(after), document::export(before));
     }
     Ok(())
