@@ -94,6 +94,17 @@ pub struct ChangeSettings {
     /// again with the changes, and the current release is not restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<VersionNumber>,
+    /// Set this if the changes come from a file. They then replace no secret, no reference and no variable of a service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<SettingsImport>,
+}
+
+/// The options for changes that come from a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SettingsImport {
+    /// The variables that get the file's value in any case.
+    pub replace: Vec<VariableName>,
 }
 
 /// A change of one setting.
@@ -125,6 +136,9 @@ pub struct SettingsChanged {
     /// Variables that had a secret value, and now have another value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_secrets: Vec<VariableName>,
+    /// Variables of an import that keep their value, because `replace` does not name them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<VariableName>,
     /// Changed variables that the build probably reads. Their old values stay in its result until the next build.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read_by_build: Vec<VariableName>,

@@ -27,6 +27,7 @@ use pacemaker_core::records::users::Scope;
 use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_views::definition::retry::define_retry;
 use pacemaker_views::deployment::images::define_with_images;
+use pacemaker_views::releases::imports::replaces_protected_value;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::releases::required::ignores_setting;
 use pacemaker_views::releases::reveal::{self, SealedVariables};
@@ -186,10 +187,11 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
 }
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiResult<SettingsChanged> {
-    let request = call.body;
-    let workspace = &request.workspace;
-    let name = &request.application;
-    api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
+    let mut request = call.body;
+    api.read(|state| may_deploy(state, &call.caller, &request.workspace, &request.application))?;
+    let skipped = skipped_imports(&api, &request).await;
+    request.changes.retain(|change| !skipped.contains(&change.name));
+
     let secrets = known_secrets(&api, &request);
     api.read(|state| check_references(state, &request, &secrets))?;
 
@@ -246,8 +248,35 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         is_changed,
         overrides: overrides.unwrap_or_default(),
         replaced_secrets,
+        skipped,
         unused: unused.unwrap_or_default(),
         read_by_build: if is_changed { read_by_build } else { Vec::new() },
+    })
+}
+
+/// The variables that an import must leave as they are.
+async fn skipped_imports(api: &Api, request: &ChangeSettings) -> Vec<VariableName> {
+    let Some(import) = &request.import else {
+        return Vec::new();
+    };
+
+    // A secret may have been set a moment ago, through another pacemaker.
+    api.catch_up().await;
+    api.read(|state| {
+        let Some(application) = find(state, &request.workspace, &request.application) else {
+            return Vec::new();
+        };
+        request
+            .changes
+            .iter()
+            .filter(|change| !import.replace.contains(&change.name))
+            .filter(|change| {
+                let text = change.value.as_ref().map_or("", Secret::reveal);
+                let sealed = api.context.sealer.seal(change.name.as_str(), text);
+                replaces_protected_value(state, application, change, &sealed)
+            })
+            .map(|change| change.name.clone())
+            .collect()
     })
 }
 

@@ -68,6 +68,7 @@ async fn secrets_are_visible_to_nodes_but_not_to_administrators() {
         application: "hello".parse().unwrap(),
         changes: vec![secret],
         retry: None,
+        import: None,
     };
     client.change(&CHANGE, (), &settings, None).await.unwrap();
     deploy(&client, b"first").await;

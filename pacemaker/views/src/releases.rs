@@ -1,6 +1,7 @@
-//! Views and checks of releases: their source and plan (`source`, `plan`), their settings (`overrides`, `required`, `reveal`), and their
-//! share of the visitors (`weights`).
+//! Views and checks of releases: their source and plan (`source`, `plan`), their settings (`imports`, `overrides`,
+//! `required`, `reveal`), and their share of the visitors (`weights`).
 
+pub mod imports;
 pub mod overrides;
 pub mod plan;
 pub mod required;

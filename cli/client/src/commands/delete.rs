@@ -80,6 +80,7 @@ async fn unset_all(
         application: name.clone(),
         changes: changes.collect(),
         retry: None,
+        import: None,
     };
     connection.change(&CHANGE, (), &request, action).await?;
 

@@ -11,7 +11,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView, describe_overrides,
+    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView, SettingsImport,
+    describe_overrides,
 };
 use common::credentials::platform_variables;
 use common::id::{ApplicationName, InstanceTypeName, VersionNumber};
@@ -59,7 +60,9 @@ pub(crate) enum EnvVerb {
         #[command(flatten)]
         target: SettingTarget,
     },
-    /// Set all variables of a `.env` file or a JSON object, as secrets.
+    /// Set the variables of a `.env` file or a JSON object, as secrets.
+    ///
+    /// Existing secrets, references and the variables of services keep their values, unless `--replace` names them.
     Import {
         /// The application; it need not be deployed yet.
         application: ApplicationName,
@@ -69,6 +72,9 @@ pub(crate) enum EnvVerb {
         /// Leave out these variables.
         #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
         except: Vec<String>,
+        /// Give these variables the file's value, even if that replaces a secret or a service.
+        #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+        replace: Vec<VariableName>,
         /// Let `pm env list` and `pm env export` show the values.
         #[arg(long)]
         plain: bool,
@@ -117,10 +123,10 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
                 value: None,
                 is_secret: false,
             });
-            let changes = Changes { settings: changes.collect(), origin: ChangeOrigin::CommandLine, retry: None };
+            let changes = Changes { settings: changes.collect(), import: None, retry: None };
             change(connection, application, changes, target).await
         }
-        EnvVerb::Import { application, file, except, plain, target } => {
+        EnvVerb::Import { application, file, except, replace, plain, target } => {
             let variables = file::read(connection, file, except)?.variables;
             let changes = variables.into_iter().map(|(name, value)| SettingChange {
                 name,
@@ -129,7 +135,8 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
                 is_secret: !plain,
             });
             new_application::warn_if_new(connection, application).await;
-            let changes = Changes { settings: changes.collect(), origin: ChangeOrigin::File, retry: None };
+            let import = Some(SettingsImport { replace: replace.clone() });
+            let changes = Changes { settings: changes.collect(), import, retry: None };
             change(connection, application, changes, target).await
         }
     }
@@ -228,30 +235,27 @@ async fn export(connection: &Connection, name: &ApplicationName) -> CommandResul
 /// The changes of one command.
 struct Changes {
     settings: Vec<SettingChange>,
-    origin: ChangeOrigin,
+    /// None if the user has typed each name.
+    import: Option<SettingsImport>,
     /// The failed release to start with these changes, instead of the current one.
     retry: Option<VersionNumber>,
-}
-
-/// The source of the names in a change.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ChangeOrigin {
-    /// The user has typed each name.
-    CommandLine,
-    /// A file, which may have more variables than the user expects.
-    File,
 }
 
 async fn change(
     connection: &Connection,
     application: &ApplicationName,
-    Changes { settings: changes, origin, retry }: Changes,
+    Changes { settings: changes, import, retry }: Changes,
     target: &SettingTarget,
 ) -> CommandResult {
     let action = format!("change the settings of `{application}`");
     let sets_a_value = changes.iter().any(|change| change.value.is_some());
-    let request =
-        ChangeSettings { workspace: connection.workspace.clone(), application: application.clone(), changes, retry };
+    let request = ChangeSettings {
+        workspace: connection.workspace.clone(),
+        application: application.clone(),
+        changes,
+        retry,
+        import,
+    };
     let send = async || connection.change(&CHANGE, (), &request, &action).await;
     let changed = when_idle(connection, application, send).await?;
 
@@ -262,12 +266,13 @@ async fn change(
     for warning in describe_overrides(&changed.overrides, &target_arguments) {
         connection.inform(&warning);
     }
-    if origin == ChangeOrigin::File && !changed.replaced_secrets.is_empty() {
-        let names: Vec<&str> = changed.replaced_secrets.iter().map(VariableName::as_str).collect();
+    if !changed.skipped.is_empty() {
+        let names: Vec<&str> = changed.skipped.iter().map(VariableName::as_str).collect();
         connection.inform(&format!(
-            "warning: the file replaced the secret value of {}. If the file only has a sample for a generated secret, \
-             run `pm env set {target_arguments} NAME --generate`, and use `--except` in the next import",
-            names.join(", ")
+            "notice: did not import {}, because that would replace a secret, a reference or the variable of a \
+             service. To use the file's values, add `--replace {}`",
+            names.join(", "),
+            names.join(",")
         ));
     }
     if !changed.read_by_build.is_empty() {

@@ -68,15 +68,18 @@ async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     Ok(())
 }
 
-/// Leaves out Heroku's database. A user who forgets to do that is told how to undo the mistake.
+/// An import replaces neither the database nor a generated secret, unless the user names the variable.
 async fn import_variables(dev: &DevProcess) -> Result<()> {
-    let import = async |except: &[&str]| {
-        let arguments = [&["env", "import", "shop", "-"], except].concat();
+    let import = async |flags: &[&str]| {
+        let arguments = [&["env", "import", "shop", "-"], flags].concat();
         let config = dev.directory().join("config");
         PmOutput::with_input(&config, &arguments, VARIABLES).await
     };
 
     let output = import(&[]).await?.success()?.stderr;
+    assert!(output.contains("did not import DATABASE_URL,") && !output.contains("overrides"), "{output}");
+
+    let output = import(&["--replace", "DATABASE_URL"]).await?.success()?.stderr;
     assert!(output.contains("`DATABASE_URL` overrides the service `db`"), "{output}");
     dev.pm(&["env", "unset", "shop", "DATABASE_URL"]).await?.success()?;
 
@@ -84,11 +87,13 @@ async fn import_variables(dev: &DevProcess) -> Result<()> {
     assert!(output.contains("did you mean `DATABASE_URL`?"), "{output}");
 
     let output = import(&["--except", "DATABASE_URL, "]).await?.success()?.stderr;
-    assert!(!output.contains("overrides") && !output.contains("replaced the secret"), "{output}");
+    assert!(!output.contains("overrides") && !output.contains("did not import"), "{output}");
 
     dev.pm(&["env", "set", "shop", "LEVEL", "--generate"]).await?.success()?;
     let output = import(&["--except", "DATABASE_URL"]).await?.success()?.stderr;
-    assert!(output.contains("the file replaced the secret value of LEVEL."), "{output}");
+    assert!(output.contains("`--replace LEVEL`") && !output.contains("`LEVEL`: changed"), "{output}");
+    import(&["--replace", "LEVEL"]).await?.success()?;
+    assert_eq!(dev.pm(&["env", "get", "shop", "LEVEL"]).await?.success()?.stdout, "debug\n");
     let list = dev.pm(&["env", "list", "shop"]).await?.success()?.stdout;
     assert!(list.contains("LEVEL") && list.contains("service db") && !list.contains("(overridden)"), "{list}");
     Ok(())

@@ -10,6 +10,7 @@ mod failed_releases;
 mod first_start;
 mod generators;
 mod held_previews;
+mod imports;
 mod overrides;
 mod points;
 mod previews;

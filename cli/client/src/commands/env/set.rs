@@ -7,7 +7,7 @@ use common::id::{ApplicationName, VersionNumber};
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VariableName, VariableNameError};
 
-use super::{ChangeOrigin, Changes, SettingTarget, change};
+use super::{Changes, SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult};
@@ -140,6 +140,6 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
         });
     }
 
-    let changes = Changes { settings: changes, origin: ChangeOrigin::CommandLine, retry: arguments.retry };
+    let changes = Changes { settings: changes, import: None, retry: arguments.retry };
     change(connection, &arguments.application, changes, &arguments.target).await
 }

@@ -260,6 +260,7 @@ async fn change_variables(visitor: Visitor, id: ApplicationId, edits: Edits) -> 
         application: parse(&app.view.name)?,
         changes: row_changes.chain(edits.additions(&existing)?).collect(),
         retry: failed_release,
+        import: None,
     };
 
     if !request.changes.is_empty()

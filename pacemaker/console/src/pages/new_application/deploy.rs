@@ -21,7 +21,7 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{
     ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload, respond,
 };
-use crate::fields::{invalid, optional, parse};
+use crate::fields::{invalid, joined, optional, parse};
 use crate::page::EMPTY;
 use crate::page::review::{confirm_button, effects};
 use crate::start_command::{displayed_command, stored_command};
@@ -271,8 +271,14 @@ impl Submission {
         let values = &self.values;
         let name = self.name.as_str();
 
-        let variables = optional(values.get("variables"))
-            .map(|lines| self.step(&["env", "import"]).operands(&[name, "-"]).with_input(bytes_of(lines)));
+        let variables = optional(values.get("variables")).map(|lines| {
+            // The form replaces the values of an earlier attempt. If the lines cannot be parsed, `pm` reports why.
+            let names = node::dotenv::parse(&lines).map(|file| file.variables.into_keys().collect::<Vec<_>>());
+            self.step(&["env", "import"])
+                .option("replace", &joined(&names.unwrap_or_default(), ","))
+                .operands(&[name, "-"])
+                .with_input(bytes_of(lines))
+        });
         let database = optional(values.get("database"))
             .map(|plugin| self.step(&["service", "create"]).option("plugin", &plugin).operands(&[name, "db"]));
         let versions = optional(values.get("versions"))
