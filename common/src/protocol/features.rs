@@ -45,6 +45,8 @@ features! {
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",
+        DeletedSchedules: "remembering the schedules of a deleted application",
+        NumberedRollbacks: "rollbacks that name their release",
         OnePlan: "one plan for all applications",
     ],
 }

@@ -16,6 +16,7 @@ pub mod operations;
 pub mod previews;
 pub(crate) mod restore_hold;
 pub mod returning;
+pub(crate) mod schedules;
 pub mod stopping;
 pub mod transfer;
 pub(crate) mod update;

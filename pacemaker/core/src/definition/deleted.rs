@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::assignment::PackageReference;
 use common::id::ApplicationId;
 
+use crate::definition::schedules::schedules_of;
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
 use crate::lookups::definitions::definition_of;
 use crate::lookups::previews::preview_source;
@@ -39,6 +40,7 @@ pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
             definition: definition_of(state, application),
             expires: change.now().after(REPLACED_DATA_KEPT),
             servers: if remembers_servers { server_tools(state, application) } else { BTreeMap::new() },
+            schedules: schedules_of(state, application),
         };
         change.state.deleted.push(deleted);
     }

@@ -11,7 +11,7 @@ use crate::data::results;
 use crate::data::settle::settle_data_jobs;
 use crate::definition::deleted::forget_deleted;
 use crate::definition::transfer::{self, check_transfer};
-use crate::definition::{invalid, previews, stopping};
+use crate::definition::{invalid, previews, schedules, stopping};
 use crate::job_steps::settle;
 use crate::jobs::lifecycle::end_and_undo;
 use crate::log_command::LogCommand as _;
@@ -70,6 +70,9 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
         if is_published && !transfer.services.is_empty() {
             stopping::set_stopped(change, from, Some(Stopped::Publishing));
         }
+        if transfer.source == DataSource::FinalBackups {
+            schedules::restore_suspensions(change, id);
+        }
     }
 
     while let Some(service) = transfer.services.last().cloned() {
@@ -114,7 +117,10 @@ fn complete_transfer(change: &mut Transition<'_>, id: ApplicationId, transfer: &
             stopping::set_stopped(change, original, transfer.source_before.or(Some(Stopped::Background)));
         }
         DataSource::Previewed(original) => return previews::begin_scrubbing(change, transfer.job, original),
-        DataSource::FinalBackups => forget_deleted(change, id),
+        DataSource::FinalBackups => {
+            schedules::restore_backup_schedules(change, id);
+            forget_deleted(change, id);
+        }
     }
 
     stopping::set_stopped(change, id, transfer.on_success);

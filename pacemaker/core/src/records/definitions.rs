@@ -1,9 +1,10 @@
 //! The definition of an application, and the records of the operations on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::definitions::Stopped;
 use common::api::documents::DomainDocument;
+use common::api::services::BackupPlan;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
@@ -13,7 +14,7 @@ use common::manifest::overrides::Overrides;
 use common::revision::Revision;
 use common::rules::Maintenance;
 use common::settings::VariableName;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
@@ -150,6 +151,28 @@ pub struct DeletedApplication {
     /// definition names another version, which could not load the final backup.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<ServiceName, Option<ToolSpec>>,
+    /// The deleted application's schedules.
+    #[serde(default, skip_serializing_if = "Schedules::is_default")]
+    pub schedules: Schedules,
+}
+
+/// What users have decided about an application's crons, backups and proofs. It is not part of the definition, because
+/// no copy of the application gets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Schedules {
+    /// The crons that are suspended.
+    pub suspended_crons: BTreeSet<CronKey>,
+    /// The schedule of each service that does not follow the default, or none if its backups are turned off.
+    pub backups: BTreeMap<ServiceName, Option<BackupPlan>>,
+    /// The time between two proofs of recovery.
+    pub proof_interval: Option<Span>,
+}
+
+impl Schedules {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl DeletedApplication {

@@ -1,8 +1,14 @@
-//! Repeating a change that has failed, and undeleting without a backup.
+//! Repeating a change that has failed, and undeleting.
 
 use common::api::comparison::Difference;
+use common::api::services::BackupPlan;
+use common::application::CronKey;
+use common::id::ServiceName;
 use common::job::JobState;
-use pacemaker_core::command::{Command, DeleteApplication, DeleteWithoutBackup};
+use common::time::Span;
+use pacemaker_core::command::{
+    Command, DeleteApplication, DeleteWithoutBackup, PlanBackups, ScheduleProofs, SuspendCron,
+};
 use pacemaker_core::data::backups;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
@@ -86,4 +92,27 @@ fn undelete_warns_only_of_a_service_without_a_backup() {
     let is_warning = |difference: &Difference| difference.needs_consent() && difference.text.contains("has no backup");
     assert!(!with_backup.iter().any(is_warning), "{with_backup:#?}");
     assert!(without_backup.iter().any(is_warning), "{without_backup:#?}");
+}
+
+#[test]
+fn undelete_keeps_a_cron_suspended_and_keeps_the_schedules_of_backups_and_proofs() {
+    let crons = "crons: [{name: charge, runspec: '0 3 * * *', uri: /charge}]";
+    let mut world = world_with(&manifest("keep: [data]", crons, ""));
+    let id = application(&world, DEFAULT).id;
+    let cron: CronKey = "web/charge".parse().unwrap();
+    let service: ServiceName = common::application::keep::SERVICE.parse().unwrap();
+    let plan = Some(BackupPlan { hours: 1, keep: 48 });
+    let every = Some(Span(30 * 24 * 60 * 60 * 1000));
+    world.apply(&Command::SuspendCron(SuspendCron { application: id, cron: cron.clone() })).unwrap();
+    world.apply(&Command::PlanBackups(PlanBackups { application: id, service: service.clone(), plan })).unwrap();
+    world.apply(&Command::ScheduleProofs(ScheduleProofs { application: id, every })).unwrap();
+    let delete = Command::DeleteApplication(DeleteApplication { application: id });
+    run(&mut world, |world| Ok(requests::by_user(world, delete)));
+
+    run(&mut world, |world| requests::undelete(world, DEFAULT));
+
+    let undeleted = application(&world, DEFAULT);
+    assert!(undeleted.crons[&cron].suspended);
+    assert_eq!(undeleted.backups[&service].plan, plan);
+    assert_eq!(undeleted.proof_schedule.map(|schedule| schedule.every), every);
 }
