@@ -120,6 +120,9 @@ pub struct CronView {
     /// True if the cron was added to the application, false if it is from the manifest.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_added: bool,
+    /// True for an added cron that does not run, because the current release lacks its instance type.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_type: bool,
     /// True while it is suspended.
     pub suspended: bool,
     /// The next scheduled time; none if the cron is suspended or no version is current.

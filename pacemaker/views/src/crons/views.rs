@@ -83,8 +83,8 @@ pub fn find_crons(state: &State, application: ApplicationId, text: &str) -> Vec<
     keys
 }
 
-/// The crons of the current version, sorted by name. None for an unknown application. The next slot of each is
-/// after `wall`, the wall clock.
+/// The crons of the current version, sorted by name, and then the added crons whose type that version lacks. None for
+/// an unknown application. The next slot of each is after `wall`, the wall clock.
 pub fn crons(state: &State, application: ApplicationId, wall: Timestamp) -> Option<Vec<CronView>> {
     let application = state.applications().get(&application)?;
     let number = application.crons_version.or(application.current);
@@ -96,7 +96,19 @@ pub fn crons(state: &State, application: ApplicationId, wall: Timestamp) -> Opti
         record.policy?;
         Some(cron_view(state, application, key, ActiveCron { record, spec }, wall))
     });
-    Some(crons.collect())
+
+    let blank_record = CronRecord::default();
+    let orphaned = application
+        .added_crons
+        .iter()
+        .filter(|(key, _)| version.is_some_and(|version| version.instance_type(&key.instance_type).is_none()))
+        .map(|(key, spec)| {
+            let record = application.crons.get(key).unwrap_or(&blank_record);
+            let view = cron_view(state, application, key, ActiveCron { record, spec }, wall);
+            CronView { lacks_type: true, next: None, ..view }
+        });
+
+    Some(crons.chain(orphaned).collect())
 }
 
 fn cron_view(
@@ -119,6 +131,7 @@ fn cron_view(
         uri: spec.uri.clone(),
         command: spec.command.clone(),
         is_added: application.added_crons.contains_key(key),
+        lacks_type: false,
         suspended: record.suspended,
         next,
         running: record.live.iter().copied().collect(),

@@ -24,7 +24,7 @@ use pacemaker_core::records::users::Scope;
 
 use crate::definition::release_effects::{self, ReleaseChange, unpromoted_release_note};
 use crate::definition::returning::{self, silenced_channels};
-use crate::definition::risks::{endangered_data, opened_access};
+use crate::definition::risks::{endangered_data, opened_access, orphaned_parts};
 use crate::definition::{definition, rollbacks};
 
 /// An application before a change.
@@ -143,7 +143,9 @@ impl Baseline {
         // The rules of commands apply at once, and stay if the release fails.
         let meanwhile = Definition { access: wanted.access.clone(), ..self.running.clone() };
         effects.extend(union(opened_access(&self.running, &wanted), opened_access(&self.running, &meanwhile)));
-        effects.extend(endangered_data(&self.running, &wanted, &state.application_argument(application.id)));
+        let argument = state.application_argument(application.id);
+        effects.extend(endangered_data(&self.running, &wanted, &argument));
+        effects.extend(orphaned_parts(&self.running, &wanted, &argument));
 
         let current = self.current.and_then(|number| application.versions.get(&number));
         if let Some(current) = current

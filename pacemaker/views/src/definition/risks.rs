@@ -1,4 +1,4 @@
-//! The effects of a change that need attention: it opens access, revives a secret, or leaves data behind.
+//! The effects of a change that need attention: it opens access, revives a secret, or leaves data or work behind.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,8 @@ use common::api::comparison::{Part, Risk};
 use common::application::image::{VOLUMES, Volume};
 use common::application::keep::SQLITE_EXTENSIONS;
 use common::application::{InstanceTypeSpec, ServiceSpec};
+use common::id::InstanceTypeName;
+use common::manifest::overrides::is_application_key;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::network::Network;
 use common::routing_table::is_below;
@@ -102,6 +104,49 @@ pub(super) fn revived_keys(application: &Application, current: &Version, next: &
 pub(super) fn revived_secret(key: &str, advice: &str) -> Effect {
     let text = format!("the secret `{key}` gets back a value that was replaced or removed{advice}");
     effect(Part::Variable, key, Risk::RevivesSecret, text)
+}
+
+/// The crons, domains, variables and overrides that commands have attached to a type that disappears. `application` is
+/// the name that commands take.
+pub(super) fn orphaned_parts(running: &Definition, wanted: &Definition, application: &str) -> Vec<Effect> {
+    running
+        .types()
+        .filter(|spec| wanted.instance_type(&spec.name).is_none())
+        .flat_map(|spec| parts_of_removed_type(wanted, &spec.name, application))
+        .collect()
+}
+
+fn parts_of_removed_type(wanted: &Definition, removed: &InstanceTypeName, application: &str) -> Vec<Effect> {
+    let mut effects = Vec::new();
+    let mut warn = |part: Part, name: &str, consequence: &str| {
+        let text = format!("the type `{removed}` is removed, so {consequence}");
+        effects.push(effect(part, name, Risk::LosesData, text));
+    };
+
+    for key in wanted.crons.keys().filter(|key| key.instance_type == *removed) {
+        let consequence = format!(
+            "the cron `{}` stops running. Add it to another type: `pm cron list {application}` still shows it",
+            key.name
+        );
+        warn(Part::Cron, &key.to_string(), &consequence);
+    }
+
+    for (name, _) in wanted.domains.iter().filter(|(_, domain)| domain.instance_type == *removed) {
+        let consequence = format!("the domain `{name}` leads to the default type, or nowhere if there is none");
+        warn(Part::Domain, &name.to_string(), &consequence);
+    }
+
+    let prefix = format!("{removed}/");
+    for key in wanted.variables.keys().filter(|key| key.starts_with(&prefix)) {
+        warn(Part::Variable, key, &format!("no process gets the variable `{key}`"));
+    }
+
+    let overridden_keys = wanted.overrides.get(removed).into_iter().flat_map(|values| values.keys());
+    for key in overridden_keys.filter(|key| !is_application_key(key)) {
+        warn(Part::Override, &format!("{prefix}{key}"), &format!("its override of `{key}` no longer applies"));
+    }
+
+    effects
 }
 
 fn volumes(definition: &Definition) -> impl Iterator<Item = &Volume> {

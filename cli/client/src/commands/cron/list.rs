@@ -75,6 +75,7 @@ fn short_name(cron: &CronView, crons: &[CronView]) -> String {
 
 fn next(cron: &CronView) -> String {
     match cron.next {
+        _ if cron.lacks_type => format!("inactive: there is no type `{}`", cron.instance_type),
         _ if cron.suspended => "suspended".to_owned(),
         Some(next) => {
             let time = match Zone::parse(&cron.timezone) {

@@ -4,14 +4,17 @@ use common::api::comparison::{Difference, Part, Risk};
 use common::instance::InstanceState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{FILESYSTEM, POSTGRES, server};
+use pacemaker_core::command::{AddCron, Command};
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::crons::views;
 use pacemaker_views::definition::previous_code;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit, world_offering,
-    world_with,
+    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit, type_name,
+    world_offering, world_with,
 };
+use crate::crons::world::cron;
 use crate::world::World;
 
 const LOGIN: &str = "access: {login: people}";
@@ -206,4 +209,29 @@ fn variable_that_repeats_that_of_a_service_is_not_listed_as_added() {
     comparison.retain(|effect| effect.part == Part::InheritedVariable);
     let names = Vec::from_iter(comparison.iter().map(|effect| effect.name.as_str()));
     assert_eq!(names, ["OTHER"]);
+}
+
+#[test]
+fn renaming_a_type_warns_of_what_was_attached_to_it_and_lists_its_cron_as_inactive() {
+    let mut world = world_with(&manifest("", "", ""));
+    let id = application(&world, DEFAULT).id;
+    let mut spec = Box::new(cron("invoices", "0 3 * * *"));
+    spec.command = Some("send".to_owned());
+    world
+        .apply(&Command::AddCron(AddCron { application: id, instance_type: Some(type_name("worker")), spec }))
+        .unwrap();
+    edit(&mut world, |wanted| {
+        wanted.variables.insert("worker/QUEUE".to_owned(), Value::Plain("mail".to_owned()));
+    });
+    let renamed = manifest("", "", "").replace("name: worker", "name: jobs");
+
+    let first = deploy(&mut world, DEFAULT, &renamed);
+    let second = deploy(&mut world, DEFAULT, &renamed);
+
+    let expected =
+        [(Risk::LosesData, Part::Cron, "worker/invoices"), (Risk::LosesData, Part::Variable, "worker/QUEUE")];
+    assert_eq!(risks(&first), expected);
+    assert_eq!(risks(&second), []);
+    let crons = views::crons(&world.state, id, world.now).unwrap();
+    assert!(matches!(&crons[..], [listed] if listed.lacks_type && listed.next.is_none()), "{crons:?}");
 }

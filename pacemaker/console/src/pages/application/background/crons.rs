@@ -83,6 +83,7 @@ fn last_run(app: &ApplicationPage, cron: &CronView) -> Markup {
 fn next_run(cron: &CronView) -> Markup {
     match cron.next {
         Some(next) => time(next),
+        None if cron.lacks_type => html! { "Inactive: there is no type " (cron.instance_type) },
         None if cron.suspended => html! { "Suspended" },
         None => html! { "–" },
     }
@@ -95,6 +96,10 @@ fn buttons(app: &ApplicationPage, cron: &CronView) -> Markup {
         action(&app.path(&format!("/crons/{verb}")), label, question, &[("cron", key.as_str())])
     };
     let removal_question = format!("Remove the cron {}? Its past runs may be deleted too.", cron.name);
+
+    if cron.lacks_type {
+        return button("remove", "Remove", &removal_question);
+    }
 
     let rare_actions = html! {
         @if cron.suspended { (button("resume", "Resume", "")) } @else { (button("suspend", "Suspend", "")) }
