@@ -342,6 +342,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         if declared.is_compared {
             let dry_run = from_fn_with_state(Arc::clone(api), comparison::dry_run);
             add(dry_run_path(declared.path), handler.clone().layer(dry_run));
+            handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::check_confirmed));
             handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
 

@@ -228,9 +228,13 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<A::Value> {
-        self.confirm(endpoint, names.clone(), body, action).await?;
+        let confirms = self.confirm(endpoint, names.clone(), body, action).await?;
         let key = idempotency_key()?;
-        self.client.change(endpoint, names, body, Some(&key)).await.map_err(self.failed(action))
+        let response = match &confirms {
+            Some(comparison) => self.client.change_as_confirmed(endpoint, names, body, &key, comparison).await,
+            None => self.client.change(endpoint, names, body, Some(&key)).await,
+        };
+        response.map_err(self.failed(action))
     }
 
     /// Fails if the workspace does not exist, because a misspelled workspace would look like an empty workspace.

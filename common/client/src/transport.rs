@@ -374,6 +374,18 @@ impl Transport {
         body: &(impl Serialize + Sync),
         key: Option<&str>,
     ) -> Result<Response, Error> {
+        let key_header = key.map(|key| (IDEMPOTENCY_KEY, key));
+        self.change_with_headers(endpoint, path, body, key_header.as_slice()).await
+    }
+
+    /// Sends a change as JSON, with these headers.
+    pub(crate) async fn change_with_headers<P, Q, B, A>(
+        &self,
+        endpoint: &Endpoint<P, Q, B, A>,
+        path: &str,
+        body: &(impl Serialize + Sync),
+        headers: &[(&str, &str)],
+    ) -> Result<Response, Error> {
         let action = endpoint.action;
         let method = method(endpoint);
         let policy = RetryPolicy::UntilSettled;
@@ -382,10 +394,10 @@ impl Transport {
             if let Some(timeout) = endpoint.timeout {
                 request = request.timeout(timeout);
             }
-            match key {
-                Some(key) => request.header(IDEMPOTENCY_KEY, key),
-                None => request,
+            for (name, value) in headers {
+                request = request.header(*name, *value);
             }
+            request
         };
 
         let response = loop {

@@ -152,6 +152,8 @@ pub enum VersionAction {
     Promote,
     /// Remove its instances.
     Deregister,
+    /// Roll back to it. This is refused if a rollback would now lead to another version.
+    Rollback,
 }
 
 /// A request to deploy a source that was uploaded before.

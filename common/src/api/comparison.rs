@@ -11,6 +11,9 @@ use crate::digest::Digest;
 use crate::id::{ApplicationName, WorkspaceStub};
 use crate::plan::PlanItem;
 
+/// `PM-Confirms`: the ID of the comparison that the user has seen. The change is refused if it now has other effects.
+pub const CONFIRMS_HEADER: &str = "pm-confirms";
+
 /// The path of the dry run of a change. It is a separate path, so that a header or a query that gets lost cannot
 /// make the change.
 pub fn dry_run_path(path: &str) -> String {
@@ -23,7 +26,7 @@ pub fn dry_run_path(path: &str) -> String {
 pub struct DryRun {
     /// The effects that the request would have.
     pub comparison: Vec<Difference>,
-    /// The ID of the comparison, which a deployment can name in `confirms`.
+    /// The ID of the comparison, which a change can name in `PM-Confirms`, and a deployment in `confirms`.
     pub id: Option<Digest>,
     /// The conclusions, notices and warnings of a deployment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -56,7 +56,7 @@ fn button(action: &RemedyAction, application_path: &str) -> Markup {
         RemedyAction::Restart => post(&path("/restart"), "Restart now", &EMPTY),
         RemedyAction::RollBack { release } => {
             let label = format!("Roll back to release {release}");
-            post(&path("/rollback"), &label, &always_reviewed(&format!("{label}?")))
+            post(&path(&format!("/versions/{release}/rollback")), &label, &always_reviewed(&format!("{label}?")))
         }
         RemedyAction::Scale { instance_type, quantity } => {
             let fields = html! {

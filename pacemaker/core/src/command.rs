@@ -146,7 +146,7 @@ commands! {
     releases::deploy { Deploy }
     releases::restart { Restart }
     releases::reveal { RevealVariable }
-    releases::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
+    releases::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback, RollbackTo }
     releases::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
     repositories::connection {
         ConnectRepository,

@@ -8,11 +8,12 @@ use common::api::applications::{
 use common::api::{ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction};
 use common::forge::held::HeldCommit;
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart, Rollback, Scale,
-    StartVersion, StopVersion,
+    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart, Rollback, RollbackTo,
+    Scale, StartVersion, StopVersion,
 };
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
@@ -229,6 +230,11 @@ async fn act_on_version(
         VersionAction::Stop => Command::StopVersion(StopVersion(target)),
         VersionAction::Promote => Command::PromoteVersion(PromoteVersion(target)),
         VersionAction::Deregister => Command::DeregisterVersion(DeregisterVersion(target)),
+        // Upgrade from format 7: its pacemakers cannot check the number, but a promotion leads to the right release too.
+        VersionAction::Rollback if !api.read(|state| state.supports(Feature::NumberedRollbacks)) => {
+            Command::PromoteVersion(PromoteVersion(target))
+        }
+        VersionAction::Rollback => Command::RollbackTo(RollbackTo(target)),
     };
     start_job(&api, call.key, command).await
 }

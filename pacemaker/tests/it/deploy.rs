@@ -1,14 +1,14 @@
 //! Deployments through the API, with a node that obeys.
 
-use common::api::applications::{DEPLOY, ProjectFacts, ROLLBACK};
+use common::api::applications::{ACT_ON_VERSION, DEPLOY, ProjectFacts, ROLLBACK};
 use common::api::certificates::{AuthorityRequest, FOR_ROUTERS, NewAuthority, SET_AUTHORITY};
 use common::api::routes::TABLE;
 use common::api::settings::{CHANGE, ChangeSettings, SettingChange};
 use common::api::why::EXPLAIN;
-use common::api::{DeployRequest, ProblemCode, ReasonQuery, WatchQuery};
+use common::api::{DeployRequest, ProblemCode, ReasonQuery, VersionAction, WatchQuery};
 use common::assignment::{Assignment, PackageReference};
 use common::digest::Digest;
-use common::id::{Generation, WorkspaceStub};
+use common::id::{Generation, VersionNumber, WorkspaceStub};
 use common::job::{Job, JobState};
 use common::plan::PlanItem;
 use common::secret::{MASK, Secret};
@@ -103,6 +103,35 @@ async fn second_release_takes_over_and_rollback_restores_the_first() {
     let rollback = wait_for_job(&client, started.job).await;
     assert_eq!(rollback.state, JobState::Succeeded, "{rollback:?}");
     assert_eq!(current(&client, &first).await, Some(1));
+}
+
+#[tokio::test]
+async fn rollback_with_an_old_number_or_an_old_comparison_is_refused() {
+    let (_directory, pacemaker) = fresh().await;
+    let client = pacemaker.administrator();
+    let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
+    let first = deploy(&client, b"first").await;
+    deploy(&client, b"second").await;
+    let id = first.application;
+    let path = ROLLBACK.path_to(&id);
+    let seen = client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap();
+    deploy(&client, b"third").await;
+
+    let to_release = |number| (id, VersionNumber(number), VersionAction::Rollback);
+    let old_number = client.change(&ACT_ON_VERSION, to_release(1), &(), None).await.unwrap_err();
+    let old_comparison = client.change_as_confirmed(&ROLLBACK, id, &(), "key-1", &seen).await.unwrap_err();
+
+    assert_eq!(old_number.status(), Some(409));
+    assert_eq!(old_comparison.problem().unwrap().code, ProblemCode::ComparisonStale);
+    assert_eq!(current(&client, &first).await, Some(3));
+
+    let seen = client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap();
+    let started = client.change_as_confirmed(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
+    wait_for_job(&client, started.job).await;
+    let repeated = client.change_as_confirmed(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
+
+    assert_eq!(repeated.job, started.job);
+    assert_eq!(current(&client, &first).await, Some(2));
 }
 
 #[tokio::test]

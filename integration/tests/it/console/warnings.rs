@@ -13,7 +13,7 @@ use crate::support::pm_line;
 /// revive a secret, or open access.
 const WARNED: [(&str, &str); 11] = [
     ("restart", ""),
-    ("rollback", ""),
+    ("versions/2/rollback", ""),
     ("code-rollback", "release=1"),
     ("versions/1/promote", ""),
     ("rebuild", "promote=true"),
@@ -119,7 +119,7 @@ async fn change_with_a_warning_has_no_effect_until_it_is_confirmed() -> Result<(
     }
     let confirmation_page = upload("").await?;
     let (_, stale_page) =
-        post(&dev, id, "rollback", &format!("confirms={}", comparison_in(&confirmation_page)?)).await?;
+        post(&dev, id, "versions/2/rollback", &format!("confirms={}", comparison_in(&confirmation_page)?)).await?;
 
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     ensure!(confirmation_page.contains("invoices"), "{confirmation_page}");

@@ -3,6 +3,7 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{
@@ -15,7 +16,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::backups::needs_backup_first;
 use crate::lookups::releases;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
-use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::releases::quantities::with_scaled_quantities;
 use crate::replay::ReplayRule;
 use crate::state::State;
@@ -54,21 +55,7 @@ impl LogCommand for Rollback {
             return stop.apply(change);
         }
 
-        // Skip the previous version if it kept crashing and the platform rolled it back.
-        let has_previous_crashed = application
-            .previous
-            .and_then(|number| application.versions.get(&number))
-            .is_some_and(|previous| previous.auto_rollback_reason.is_some());
-        let is_fallback = |version: &&Version| {
-            let is_current = application.current == Some(version.number);
-            !is_current && !version.is_untried && version.auto_rollback_reason.is_none()
-        };
-        let version = if has_previous_crashed {
-            application.versions.values().rfind(is_fallback).map(|version| version.number)
-        } else {
-            application.previous
-        };
-        let Some(version) = version else {
+        let Some(version) = rollback_target(application) else {
             return Err(RejectionCode::NothingToRollBack.with(format!(
                 "application `{}` has no earlier release to roll back to: deploy or promote one",
                 application.name
@@ -77,6 +64,51 @@ impl LogCommand for Rollback {
 
         let target = VersionTarget::new(self.application, version);
         make_current(change, JobKind::Rollback, target)
+    }
+}
+
+/// The version that a rollback makes current.
+fn rollback_target(application: &Application) -> Option<VersionNumber> {
+    // Skip the previous version if it kept crashing and the platform rolled it back.
+    let has_previous_crashed = application
+        .previous
+        .and_then(|number| application.versions.get(&number))
+        .is_some_and(|previous| previous.auto_rollback_reason.is_some());
+    let is_fallback = |version: &&Version| {
+        let is_current = application.current == Some(version.number);
+        !is_current && !version.is_untried && version.auto_rollback_reason.is_none()
+    };
+    if has_previous_crashed {
+        application.versions.values().rfind(is_fallback).map(|version| version.number)
+    } else {
+        application.previous
+    }
+}
+
+/// A [`Rollback`] that is refused unless it leads to the version that the user has seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RollbackTo(pub VersionTarget);
+
+impl LogCommand for RollbackTo {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::NumberedRollbacks)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        Rollback { application: self.0.application }.audit(state)
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (application, version) = idle_target(change, self.0)?;
+        let has_weight = application.rules.trial.is_some();
+        if has_weight || rollback_target(application) != Some(version.number) {
+            return Err(stale(format!(
+                "a rollback of `{}` no longer leads to release {}: look at its releases again",
+                application.name, version.number
+            )));
+        }
+
+        make_current(change, JobKind::Rollback, self.0)
     }
 }
 

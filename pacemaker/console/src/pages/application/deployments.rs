@@ -155,8 +155,9 @@ fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
     let number = release.number.to_string();
     let path = |action: VersionAction| app.path(&format!("/versions/{number}/{action}"));
     // A rollback runs no release commands, but can only return to the previous release.
-    let is_previous = view.previous == Some(release.number) && view.weight.is_none();
-    let switch_path = if is_previous { app.path("/rollback") } else { path(VersionAction::Promote) };
+    let is_previous =
+        view.previous == Some(release.number) && view.weight.is_none() && release.auto_rollback_reason.is_none();
+    let switch_path = if is_previous { path(VersionAction::Rollback) } else { path(VersionAction::Promote) };
 
     html! {
         @let verb = if release.is_untried { "Switch" } else { "Roll back" };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::application_problems::OF_APPLICATION;
-use common::api::applications::{RESTART, ROLLBACK, SCALE};
+use common::api::applications::{RESTART, SCALE};
 use common::api::definitions::{CodeRollback, ROLL_BACK_CODE};
 use common::api::statistics::{APPLICATIONS, Point, SeriesGrouping, Statistics, StatisticsQuery};
 use common::api::{InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs};
@@ -31,7 +31,6 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}", page(show))
         .route("/apps/{application}/restart", form(restart))
-        .route("/apps/{application}/rollback", form(roll_back))
         .route("/apps/{application}/code-rollback", form(roll_back_code))
         .route("/apps/{application}/scale", form(scale))
 }
@@ -302,10 +301,6 @@ fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) ->
 
 async fn restart(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&RESTART, id, &()).await?)
-}
-
-async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    redirect_to_job(&visitor.change(&ROLLBACK, id, &()).await?)
 }
 
 async fn roll_back_code(visitor: Visitor, id: ApplicationId, request: CodeRollback) -> PageResult<FormResponse> {
