@@ -94,7 +94,7 @@ pub struct ChangeSettings {
     /// again with the changes, and the current release is not restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<VersionNumber>,
-    /// Set this if the changes come from a file. They then replace no secret, no reference and no variable of a service.
+    /// Set this if the changes come from a file. They then replace no secret, reference or variable of a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<SettingsImport>,
 }

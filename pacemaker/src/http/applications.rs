@@ -230,7 +230,7 @@ async fn act_on_version(
         VersionAction::Stop => Command::StopVersion(StopVersion(target)),
         VersionAction::Promote => Command::PromoteVersion(PromoteVersion(target)),
         VersionAction::Deregister => Command::DeregisterVersion(DeregisterVersion(target)),
-        // Upgrade from format 7: its pacemakers cannot check the number, but a promotion leads to the right release too.
+        // Upgrade from format 7: its pacemakers cannot check the number, but a promotion leads to that release too.
         VersionAction::Rollback if !api.read(|state| state.supports(Feature::NumberedRollbacks)) => {
             Command::PromoteVersion(PromoteVersion(target))
         }
