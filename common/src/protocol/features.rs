@@ -47,6 +47,8 @@ features! {
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
+        DeletedSchedules: "remembering the schedules of a deleted application",
+        NumberedRollbacks: "rollbacks that name their release",
         OnePlan: "one plan for all applications",
     ],
 }
