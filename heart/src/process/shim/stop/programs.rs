@@ -37,7 +37,10 @@ const LAUNCHERS: [&str; 15] = [
 ];
 
 /// The launchers that appear as a script of `node`.
-const NODE_LAUNCHERS: [&str; 7] = ["npm", "npm-cli", "npx", "pnpm", "yarn", "corepack", "cross-env"];
+const NODE_LAUNCHERS: [&str; 8] = ["npm", "npm-cli", "npx", "pnpm", "yarn", "corepack", "cross-env", "tsx"];
+
+/// The real name of `tsx`, which pnpm and Yarn start. It kills a program that is too busy to confirm a signal at once.
+const TSX_SCRIPT: &str = "tsx/dist/cli.mjs";
 
 impl ProgramKind {
     /// The kind of a program with this command line, whose words end with null characters.
@@ -63,7 +66,7 @@ impl ProgramKind {
 fn is_launcher(name: &str, arguments: &[&str]) -> bool {
     match (name, arguments) {
         ("node", ["--run", ..]) | ("deno", ["task", ..]) => true,
-        ("node", [script, ..]) => NODE_LAUNCHERS.contains(&script_name(script)),
+        ("node", [script, ..]) => NODE_LAUNCHERS.contains(&script_name(script)) || script.ends_with(TSX_SCRIPT),
         ("php", [script, ..]) => script_name(script) == "composer",
         // Bun runs files itself, and the scripts of `package.json` in a shell.
         ("bun", ["run", target, ..] | [target, ..]) => !target.contains(['.', '/']) && !target.starts_with('-'),
@@ -98,6 +101,10 @@ mod tests {
             ("node\0/usr/local/bin/yarn\0start\0", ProgramKind::Launcher),
             ("/usr/bin/node\0.yarn/releases/yarn-4.1.0.cjs\0start\0", ProgramKind::Launcher),
             ("node\0/opt/pnpm/bin/pnpm.cjs\0start\0", ProgramKind::Launcher),
+            ("node\0/app/node_modules/.bin/tsx\0worker.ts\0", ProgramKind::Launcher),
+            ("node\0/app/node_modules/.bin/../tsx/dist/cli.mjs\0worker.ts\0", ProgramKind::Launcher),
+            ("node\0--require\0/app/node_modules/tsx/dist/preflight.cjs\0worker.ts\0", ProgramKind::Other),
+            ("node\0dist/cli.mjs\0", ProgramKind::Other),
             ("php\0/usr/bin/composer.phar\0run\0queue\0", ProgramKind::Launcher),
             ("uv\0run\0celery\0worker\0", ProgramKind::Launcher),
             ("bun\0run\0start\0", ProgramKind::Launcher),
