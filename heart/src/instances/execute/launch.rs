@@ -62,6 +62,22 @@ pub(crate) struct OneOff {
     pub(crate) kind: ProcessKind,
 }
 
+impl OneOff {
+    /// The program and its arguments, for a process that finds `pm` at this path.
+    fn arguments(&self, pm: &Path) -> Vec<String> {
+        let pm_arguments = match self.command.split_first() {
+            _ if self.kind.is_task() => self.command.as_slice(),
+            // Clients name `pm` by its path in a sandbox, because they do not know whether the node has sandboxes.
+            Some((program, arguments)) if program == PM => arguments,
+            _ => return self.command.clone(),
+        };
+
+        let mut arguments = vec![pm.to_string_lossy().into_owned()];
+        arguments.extend_from_slice(pm_arguments);
+        arguments
+    }
+}
+
 impl Launch {
     fn process<'a>(&'a self, directory: &'a WorkDirectory) -> AssignedProcess<'a> {
         let kind = self.one_off.as_ref().map_or(ProcessKind::Instance, |one_off| one_off.kind);
@@ -275,8 +291,7 @@ impl Shared {
         };
 
         if let Some(one_off) = &launch.one_off {
-            let program = one_off.kind.is_task().then(|| pm.to_string_lossy().into_owned());
-            return Ok(program.into_iter().chain(one_off.command.iter().cloned()).collect());
+            return Ok(one_off.arguments(pm));
         }
 
         let has_sandbox = pm == Path::new(PM);
@@ -352,6 +367,22 @@ mod tests {
     use std::time::Duration;
 
     use crate::tests::samples;
+
+    #[test]
+    fn client_of_a_service_finds_pm_on_a_node_without_sandboxes() {
+        let arguments = |kind: ProcessKind, command: &[&str]| {
+            let command = command.iter().copied().map(str::to_owned).collect();
+            OneOff { command, streams: None, kind }.arguments(Path::new("/usr/bin/pm")).join(" ")
+        };
+
+        let import = arguments(ProcessKind::ServiceClient { is_task: false }, &[PM, "service", "client", "import"]);
+        let backup = arguments(ProcessKind::ServiceClient { is_task: true }, &["service", "client", "backup"]);
+        let other = arguments(ProcessKind::OneOff, &["ls", PM]);
+
+        assert_eq!(import, "/usr/bin/pm service client import");
+        assert_eq!(backup, "/usr/bin/pm service client backup");
+        assert_eq!(other, format!("ls {PM}"));
+    }
 
     #[tokio::test]
     async fn start_that_waits_for_the_journal_can_be_cancelled() {
