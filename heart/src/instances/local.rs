@@ -90,6 +90,8 @@ pub struct LocalInstance {
     pub ports_lost: u8,
     /// True once the instance has exceeded its disk limit.
     pub is_over_quota: bool,
+    /// True if its last run lasted a while, and ended in the way of a worker that expects to be started again.
+    pub expects_restart: bool,
     /// The reason to delete the instance's `/tmp` as soon as the instance has no process.
     pub clear_reason: Option<String>,
     /// Tracks the requests for an instance that may sleep.
@@ -263,6 +265,7 @@ impl LocalInstance {
             retry_removal_at: None,
             ports_lost: 0,
             is_over_quota: false,
+            expects_restart: false,
             clear_reason: None,
             awake: WakeState { last_request: None, until: None },
         }

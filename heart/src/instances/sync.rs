@@ -202,6 +202,7 @@ impl MainLoop {
             Event::Removed { .. } => self.housekeeping.plan(now),
             Event::Passed { .. }
             | Event::Succeeded { .. }
+            | Event::RestartExpected { .. }
             | Event::KilledAtDeadline { .. }
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }

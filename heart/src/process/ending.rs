@@ -24,6 +24,9 @@ const NOT_EXECUTED: [i32; 2] = [126, 127];
 /// A shell whose command was ended by a signal exits with this code plus the signal's number.
 const SHELL_SIGNALS: i32 = 128;
 
+/// The exit code of Laravel's worker when it has reached its `--memory`.
+const LARAVEL_MEMORY_CODE: i32 = 12;
+
 /// Keywords in the errors that programs print if they cannot change an owner or switch users. `gosu` prints "switching
 /// to".
 const USER_SWITCHES: [&str; 10] = [
@@ -57,6 +60,8 @@ pub(crate) struct End {
     pub(crate) deadline_kill: Option<DeadlineKill>,
     /// True if it exited with code 0 by itself.
     pub(crate) has_succeeded: bool,
+    /// True if it ended by itself in the way of a worker that expects to be started again.
+    pub(crate) expects_restart: bool,
     /// True if the shim ended the run because its lease had expired.
     pub(crate) was_cut_off: bool,
     /// True if its shim was killed too, as in a power cut: the process did not crash.
@@ -111,8 +116,16 @@ impl End {
             }
         }
 
+        let expects_restart = match (record, &stored) {
+            (Some(record), Some(stored)) if !stop_requested && !was_evicted && limit(record, stored).is_none() => {
+                is_planned_end(&record.ending, &stored.specification.arguments)
+            }
+            _ => false,
+        };
+
         Self {
             description,
+            expects_restart,
             output_tail,
             at: record.map_or_else(wall_clock, |record| record.at),
             stop_requested,
@@ -267,6 +280,21 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     }
 }
 
+/// True if a worker with this command ends in this way by design, such as after a number of jobs.
+///
+/// Laravel's worker also ends when it has used its memory, and kills itself when a job exceeds its timeout.
+fn is_planned_end(ending: &Ending, arguments: &[String]) -> bool {
+    let is_laravel_worker = arguments.iter().any(|argument| argument.contains("queue:work"));
+    match ending {
+        Ending::Exited { code: 0 } => true,
+        Ending::Exited { code } => {
+            is_laravel_worker && [LARAVEL_MEMORY_CODE, SHELL_SIGNALS + libc::SIGKILL].contains(code)
+        }
+        Ending::Signalled { signal } => is_laravel_worker && *signal == libc::SIGKILL,
+        Ending::LaunchFailed { .. } => false,
+    }
+}
+
 /// The cause and the remedy, if the output of a failed image shows that it needs more users than its sandbox has.
 pub(super) fn missing_users(sandbox: Option<&Sandbox>, output: &str) -> Option<&'static str> {
     let has_one_user = sandbox?.users.as_ref()?.on_node.is_none();
@@ -327,6 +355,24 @@ mod tests {
         "environment": {}, "directory": "/", "stop_signal": "TERM", "grace": 5000, "log_directory": "LOG",
         "log_limits": {"segment_bytes": 100, "segments": 4}}}"#;
     const EXIT: &str = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
+
+    #[test]
+    fn only_the_documented_ends_of_a_worker_are_planned() {
+        let laravel = "exec php artisan queue:work";
+
+        for (command, ending, is_planned) in [
+            ("node worker.js", Ending::Exited { code: 0 }, true),
+            ("node worker.js", Ending::Exited { code: 12 }, false),
+            ("node worker.js", Ending::Signalled { signal: libc::SIGKILL }, false),
+            (laravel, Ending::Exited { code: 12 }, true),
+            (laravel, Ending::Exited { code: 137 }, true),
+            (laravel, Ending::Signalled { signal: libc::SIGKILL }, true),
+            (laravel, Ending::Exited { code: 255 }, false),
+            (laravel, Ending::Signalled { signal: libc::SIGSEGV }, false),
+        ] {
+            assert_eq!(is_planned_end(&ending, &[command.to_owned()]), is_planned, "{command}: {ending:?}");
+        }
+    }
 
     #[test]
     fn run_records_in_the_oldest_shim_format_are_readable() {

@@ -261,6 +261,9 @@ impl Supervision {
         if end.has_succeeded {
             executor.send_event(Event::Succeeded { instance: self.instance, run: self.run }).await;
         }
+        if end.expects_restart {
+            executor.send_event(Event::RestartExpected { instance: self.instance, run: self.run }).await;
+        }
         if let Some(kill) = end.deadline_kill {
             executor.send_event(Event::KilledAtDeadline { instance: self.instance, kill }).await;
         }

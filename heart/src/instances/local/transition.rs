@@ -94,6 +94,13 @@ pub enum Event {
         /// The number of the run.
         run: u64,
     },
+    /// A process ended in the way of a worker that expects to be started again. [`Event::Ended`] follows.
+    RestartExpected {
+        /// The instance.
+        instance: InstanceId,
+        /// The number of the run.
+        run: u64,
+    },
     /// A process was killed at the end of its grace period. [`Event::Ended`] follows.
     KilledAtDeadline {
         /// The instance.
@@ -138,6 +145,10 @@ pub enum Event {
 /// The delay after a failed removal.
 const REMOVE_RETRY_DELAY: Span = Span::seconds(1);
 
+/// How long a worker must have run for its end to count as planned. A worker that ends sooner has hardly done any
+/// work, and would keep the node busy if it were always restarted at once.
+const PLANNED_END_AFTER: Span = Span::seconds(10);
+
 impl Local {
     /// Adds the instances of the assignment, and forgets the failures of instances that only need to be on disk.
     /// Repeating the call changes nothing.
@@ -152,6 +163,7 @@ impl Local {
             }
             if local.is_at_rest() {
                 local.apply_restart_policy(assigned);
+                local.excuse_planned_end(assigned);
             }
         }
     }
@@ -198,6 +210,11 @@ impl Local {
             Event::Succeeded { instance, run } => {
                 self.update_run(instance, run, |local| local.entry.has_succeeded = true);
             }
+            Event::RestartExpected { instance, run } => {
+                self.update_run(instance, run, |local| {
+                    local.expects_restart = local.has_run_for(PLANNED_END_AFTER, now)
+                });
+            }
             Event::KilledAtDeadline { instance, kill } => self.on_killed_at_deadline(instance, kill),
             Event::Removed { instance, is_gone } => self.on_removed(instance, is_gone, now),
             Event::ToolChosen { job, tool } => {
@@ -235,6 +252,7 @@ impl Local {
             return Ok(());
         };
         local.count_retry();
+        local.expects_restart = false;
 
         if !assigned.standalone && local.entry.port.is_none() {
             match self.ports.take_checked(port_check) {
@@ -398,6 +416,21 @@ impl LocalInstance {
         };
     }
 
+    /// Lets a worker that has ended by design start again at once. That is not counted as a restart, so it causes
+    /// neither a rollback nor an alert.
+    fn excuse_planned_end(&mut self, assigned: &AssignedInstance) {
+        let is_worker = assigned.standalone && !assigned.is_server;
+        if !self.expects_restart || !is_worker || self.entry.is_finished {
+            return;
+        }
+
+        self.expects_restart = false;
+        self.entry.failure = None;
+        self.entry.last_failure = None;
+        self.entry.restarts = 0;
+        self.retry_at = None;
+    }
+
     /// Forgets failures, so that the next start is like the first.
     fn clear_failures(&mut self) {
         self.entry.failure = None;
@@ -428,8 +461,12 @@ impl LocalInstance {
     }
 
     fn is_stable(&self, now: Moment) -> bool {
+        self.has_run_for(STABLE_AFTER, now)
+    }
+
+    fn has_run_for(&self, duration: Span, now: Moment) -> bool {
         match &self.condition {
-            Condition::Running { since, .. } => now.since(*since) >= STABLE_AFTER,
+            Condition::Running { since, .. } => now.since(*since) >= duration,
             Condition::Idle | Condition::Starting(_) | Condition::Failing { .. } | Condition::Stopping { .. } => false,
         }
     }

@@ -91,6 +91,37 @@ fn process_whose_shim_was_killed_is_started_again_without_counting_as_crashed() 
     assert_eq!(waits, [BACKOFF_FIRST; 2]);
 }
 
+/// The restarts of an instance after three runs of this length, each of which has ended as a worker does by design.
+fn restarts_after_planned_ends(assigned: &AssignedInstance, duration: Span) -> u32 {
+    let (mut local, _) = node();
+    let assignment = samples::assignment(vec![assigned.clone()]);
+    let mut now = Moment(0);
+
+    for _ in 0..3 {
+        launch(&mut local, assigned, now);
+        pass_check(&mut local, now);
+        now = now.after(duration);
+        let expected = Event::RestartExpected { instance: ONE, run: run(&local) };
+        local.apply(expected, now);
+        end(&mut local, FailureCode::Exited, now);
+        local.add_assigned(&assignment, "boot");
+    }
+
+    let instance = local_instance(&local);
+    assert_eq!(instance.is_due(now), instance.entry.restarts == 0);
+    instance.entry.restarts
+}
+
+#[test]
+fn worker_that_ends_by_design_is_restarted_at_once_and_is_not_crashing() {
+    let web = samples::instance(1);
+    let worker = AssignedInstance { standalone: true, ..samples::instance(1) };
+
+    assert_eq!(restarts_after_planned_ends(&worker, Span::seconds(60)), 0);
+    assert_eq!(restarts_after_planned_ends(&worker, Span::seconds(1)), 2);
+    assert_eq!(restarts_after_planned_ends(&web, Span::seconds(60)), 2);
+}
+
 #[test]
 fn backoff_resets_after_a_stable_run() {
     let (mut local, assigned) = node();
