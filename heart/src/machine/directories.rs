@@ -13,7 +13,7 @@
 //! <data>/house, house.json, trial, projects
 //! <data>/builds/<job>/{code,run,log,tmp}; release commands have `tree` and `layer` like an instance
 //! <data>/cache/<application>, <data>/layers/<application>/<digest>
-//! <data>/logs/<application>/<instance>
+//! <data>/logs/<application>/<instance>, <data>/sessions/<application>/<digest of the type's name>
 //! ```
 //! Names consist only of numbers and digests, so nothing that a user wrote becomes a path. Incomplete files have names
 //! that end in `.partial`.
@@ -138,6 +138,11 @@ impl Directories {
     /// The application's persistent directories on this node.
     pub(crate) fn data(&self, application: ApplicationId) -> PathBuf {
         self.all_data().join(application.to_string())
+    }
+
+    /// The sessions of the application's PHP sites, with a directory for each instance type.
+    pub(crate) fn sessions(&self, application: ApplicationId) -> PathBuf {
+        self.root.join("sessions").join(application.to_string())
     }
 
     /// The cache of the application's builds.

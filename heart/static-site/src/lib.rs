@@ -57,6 +57,9 @@ use visitor::Visitor;
 pub use access::unsupported_rules;
 pub use mounts::mount_arguments;
 
+/// The variable that names the directory for the sessions of PHP. Without it, they are temporary files.
+pub const SESSIONS_VARIABLE: &str = "PM_SESSION_DIRECTORY";
+
 /// The most connections at once; each uses up to about 130 KiB. Others wait in the listen queue.
 const CONNECTIONS_MAX: usize = 1024;
 

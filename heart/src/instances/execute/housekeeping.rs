@@ -81,7 +81,7 @@ impl Executor {
         });
     }
 
-    /// Removes the logs, retained files, caches and data of deleted applications. Blocks.
+    /// Removes the logs, retained files, caches, sessions and data of deleted applications. Blocks.
     fn remove_deleted_applications(&self, deleted: &[ApplicationId]) {
         let directories = &self.directories;
         if let Err(error) = directories.kept_logs().prune(deleted) {
@@ -94,6 +94,7 @@ impl Executor {
                 directories.known_parts(application),
                 directories.data(application),
                 directories.air_gap_record(application),
+                directories.sessions(application),
             ];
             for path in directories.caches_of(application).into_iter().chain(own_paths) {
                 if let Err(error) = remove_if_present(&path) {

@@ -3,13 +3,18 @@
 //! Two later steps may have to wait: `container` adds an image and an own network, and `kept_paths` adds its mounts.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use common::application::Limits;
 use common::application::image::VOLUMES;
+use common::application::{Limits, Program};
 use common::assignment::service_of_directory;
+use common::digest::Digest;
 use common::id::ApplicationId;
 use common::instance::Failure;
+use common::manifest::runtime::PHP;
+use static_site::SESSIONS_VARIABLE;
 
 use super::Shared;
 use crate::builds::cache::Cache;
@@ -17,7 +22,10 @@ use crate::failure::disk_failure;
 use crate::instances::sandbox_planner::SandboxInputs;
 use crate::instances::shared_directories;
 use crate::process::kind::{AssignedProcess, ProcessKind};
-use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange};
+use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange, chown_all};
+
+/// Where a PHP site sees its sessions.
+const SESSIONS: &str = "/run/paasmaker/sessions";
 
 /// The sandbox of a process, and the cache that the process uses.
 #[derive(Debug)]
@@ -47,6 +55,13 @@ impl Shared {
         if let Some(cache) = &cache {
             cache.set_variables(environment, home.is_some());
             mounts.push(cache.mounts());
+        }
+
+        if let Some(sessions) = self.session_directory(process) {
+            create_private_directory(&sessions, user).map_err(disk_failure("create the directory for sessions"))?;
+            let path = if home.is_some() { Path::new(SESSIONS) } else { sessions.as_path() };
+            environment.insert(SESSIONS_VARIABLE.to_owned(), path.to_string_lossy().into_owned());
+            mounts.push(Mount::write(&sessions, SESSIONS));
         }
 
         let Some(home) = home else {
@@ -82,6 +97,21 @@ impl Shared {
         Ok(PreparedSandbox { sandbox: Some(sandbox), cache })
     }
 
+    /// The directory for the sessions of a PHP site; none for other processes.
+    ///
+    /// All releases of a type share it, so that a new release signs nobody out. Other types have their own, because a
+    /// session of one site must not be valid at another.
+    fn session_directory(&self, process: &AssignedProcess<'_>) -> Option<PathBuf> {
+        let runtime = process.runtime?;
+        let is_php_site = runtime.plugin.as_str() == PHP && matches!(runtime.program, Program::Static { .. });
+        if process.kind != ProcessKind::Instance || !is_php_site {
+            return None;
+        }
+
+        let name = Digest::of(process.instance_type?.as_str().as_bytes());
+        Some(self.directories.sessions(process.subject.application_id).join(name.as_str()))
+    }
+
     /// The application's cache on this node, which can be deleted at any time.
     pub(crate) fn cache(&self, application: ApplicationId, user: Option<u32>) -> Result<Cache, Failure> {
         let cache = Cache(self.directories.cache(application));
@@ -99,6 +129,13 @@ fn create_data_directories(kind: ProcessKind, data: &DataDirectories<'_>, user: 
         mounts.push(data.mount_for_client(user)?);
     }
     Ok(mounts)
+}
+
+/// Creates a directory that only its user can list, unless it exists.
+fn create_private_directory(path: &Path, user: Option<u32>) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700))?;
+    chown_all(path, user)
 }
 
 /// True for builds, and for tasks that belong to an application.

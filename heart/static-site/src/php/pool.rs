@@ -10,6 +10,8 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
+use crate::SESSIONS_VARIABLE;
+
 /// The number of concurrent pages, unless `WEB_CONCURRENCY` is set. Idle processes end after a minute.
 const DEFAULT_PROCESS_COUNT: u32 = 10;
 /// How long `php-fpm` may take until it listens.
@@ -61,7 +63,8 @@ impl Pool {
             command.arg("--allow-to-run-as-root");
         }
 
-        let sessions = format!("session.save_path={}", temporary.display());
+        let session_directory = std::env::var_os(SESSIONS_VARIABLE).map_or(temporary, PathBuf::from);
+        let sessions = format!("session.save_path={}", session_directory.display());
         // Without this setting, visitors would see the source of files that use short tags.
         let short_tags = uses_short_tags(project, SEARCH_DEPTH).then_some("short_open_tag=1");
         for setting in SETTINGS.into_iter().chain([&*sessions]).chain(short_tags) {

@@ -1,7 +1,7 @@
 //! Tests that pin the sandbox of each kind of process.
 
 use common::assignment::{AssignedBuild, AssignedInstance, AssignedRun};
-use common::id::{PluginName, ServiceName};
+use common::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
 use common::peers::AssignedNetwork;
 use common::shared_directory::SharedDirectory;
 
@@ -203,4 +203,29 @@ async fn process_without_a_sandbox_gets_the_paths_of_the_node() {
     assert_eq!(prepared.sandbox, None);
     assert_eq!(environment["PM_SERVICES"], serde_json::json!([uploads, shared_directory().files()]).to_string());
     assert!(environment["XDG_CACHE_HOME"].starts_with(root.path().to_str().unwrap()));
+}
+
+#[tokio::test]
+async fn sessions_of_a_php_site_outlast_its_instances_and_belong_to_one_type() {
+    let root = tempfile::tempdir().unwrap();
+    let (executor, _events) =
+        samples::executor_with_planner(root.path(), |config| SandboxPlanner::without_probe(config, NODE_LIMITS));
+    let sessions_of = |id: u64, name: &str| {
+        let instance_type = InstanceTypeName::parse(name).unwrap();
+        let mut assigned = AssignedInstance { id: InstanceId(id), instance_type, ..instance() };
+        assigned.runtime.plugin = PluginName::parse(PHP).unwrap();
+        assigned.runtime.program = Program::Static { document_root: ".".to_owned() };
+        let directory = work_directory();
+        let process = AssignedProcess::of_instance(ProcessKind::Instance, &assigned, 1, &directory);
+
+        let mut environment = BTreeMap::new();
+        let sandbox = executor.prepare_sandbox(&process, &mut environment).unwrap().sandbox.unwrap();
+        let inside = Path::new(&environment[SESSIONS_VARIABLE]);
+        sandbox.mounts.into_iter().find(|mount| mount.is_writable && mount.inside == inside).unwrap().outside
+    };
+
+    fs::write(sessions_of(1, "web").join("sess_1"), "ada").unwrap();
+
+    assert!(sessions_of(2, "web").join("sess_1").exists());
+    assert!(!sessions_of(3, "admin").join("sess_1").exists());
 }
