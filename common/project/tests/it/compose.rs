@@ -382,6 +382,19 @@ fn backends_and_tools_never_become_the_site_by_themselves() {
 }
 
 #[test]
+fn service_on_the_loopback_interface_is_public_only_if_the_user_asks() {
+    let services = "  notes: {image: a:1, ports: ['127.0.0.1:8080:80']}";
+    let options = ComposeOptions { public: &["notes".to_owned()], ..ComposeOptions::default() };
+
+    let guessed = Stack::of(services, &[]);
+    let requested = Stack::with(services, &[], options).unwrap();
+
+    assert_eq!(guessed.public(), [""; 0]);
+    assert_eq!(guessed.project.settings.site_choices, ["notes"]);
+    assert_eq!(requested.public(), ["notes:80"]);
+}
+
+#[test]
 fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
     let worker = ExistingType { is_public: false, port: None, shares_variables: true, has_instances: true };
     let existing = ExistingApplication {

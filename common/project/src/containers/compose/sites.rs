@@ -147,13 +147,25 @@ impl Translation<'_> {
             let mut users = services.iter().filter(|other| other.condition_for(&service.name).is_some());
             !is_front(service) && users.any(|user| !self.known_ports(user).is_empty())
         };
+        let is_running = self.source.running_types().next().is_some();
         match top_level[..] {
             [only] if is_backend(only) => candidates.clear(),
+            // It may be a site behind the machine's proxy, or a tool without a login. Only the user knows which.
+            [only] if self.is_local_only(only) => {
+                if !is_running {
+                    draft.settings.site_choices = vec![only.name.clone()];
+                    draft.warn(format!(
+                        "{}: `{}` publishes its port only on the loopback interface, so it needs `--public` to get a \
+                         hostname",
+                        only.cause, only.name
+                    ));
+                }
+                return None;
+            }
             [only] => return Some(site(only, None)),
             _ => {}
         }
 
-        let is_running = self.source.running_types().next().is_some();
         let choices = if candidates.is_empty() { &services } else { &candidates };
         if let [first, _, ..] = choices[..]
             && !is_running
@@ -169,6 +181,13 @@ impl Translation<'_> {
     fn publishes_http_port(&self, service: &Service, condition: impl Fn(&Port) -> bool) -> bool {
         let ports = service.ports("ports", &self.scope);
         ports.iter().any(|port| is_http_port(port.target) && condition(port))
+    }
+
+    /// True if the file keeps other machines away from a service, by binding its ports to the loopback interface.
+    fn is_local_only(&self, service: &Service) -> bool {
+        self.publishes_http_port(service, |port| port.is_local)
+            && !self.publishes_http_port(service, |port| !port.is_local)
+            && !self.is_proxied(service)
     }
 
     /// True if labels or variables tell a proxy to send requests to a service.
