@@ -167,12 +167,6 @@ pub struct ForgeResult {
     pub commit: Option<String>,
     /// The commit's checks.
     pub checks: Checks,
-    /// The commit's parent, if it has no checks and is not a merge.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub parent: Option<String>,
-    /// True if a check of that parent has failed, or has not ended.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_parent_held: bool,
     /// Why the task failed.
     pub error: Option<FetchError>,
     /// The seconds for which the forge wants no further requests.

@@ -30,9 +30,9 @@ impl std::fmt::Display for HeldCommit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldCause {
-    /// The commit's checks have not ended yet.
+    /// The commit's checks have not ended yet, or it has none and may only concern other folders.
     Waiting,
-    /// The commit's checks have failed or timed out, or it has none and may contain code that has failed.
+    /// The commit's checks have failed or timed out, or it has none.
     FailedChecks,
     /// A rollback or a manual deployment has made another release live.
     Rollback,

@@ -23,7 +23,7 @@ pub enum Verdict {
     Failed(String),
     /// These checks have not ended in time.
     TimedOut(String),
-    /// The commit has no checks, and may include earlier commits that have not passed their checks.
+    /// The commit has no checks, so nothing says that it works.
     Unchecked,
     /// The commit was deployed before, and the branch has returned to it.
     Earlier,
@@ -46,10 +46,8 @@ pub struct Candidate<'a> {
     pub was_deployed: bool,
     /// True if a rollback or a manual deployment has replaced what the branch last deployed.
     pub is_overruled: bool,
-    /// True if the candidate is the live commit, or if the live commit is its only parent.
-    pub follows_live: bool,
-    /// True if earlier commits of the branch had checks.
-    pub expects_checks: bool,
+    /// True if it is live already.
+    pub is_live: bool,
 }
 
 /// Decides whether a commit may go live without a person.
@@ -83,9 +81,9 @@ fn without_checks(commit: &Candidate<'_>) -> Verdict {
         // Deleting a failed run does not make it pass.
         Some(failure @ (Verdict::Failed(_) | Verdict::TimedOut(_))) => failure.clone(),
         _ if commit.waited < FIRST_CHECK_WAIT => Verdict::Wait(String::new()),
-        // The last verdict would not be enough: the cluster may never have seen the commit below this one.
-        _ if commit.expects_checks && !commit.follows_live => Verdict::Unchecked,
-        _ => Verdict::Deploy,
+        _ if commit.is_live => Verdict::Deploy,
+        // A commit that skips CI looks the same as a commit whose CI is down or broken.
+        _ => Verdict::Unchecked,
     }
 }
 
@@ -115,8 +113,7 @@ mod tests {
             is_asked: false,
             was_deployed: false,
             is_overruled: false,
-            follows_live: false,
-            expects_checks: true,
+            is_live: false,
         };
 
         adjust(&mut commit);
@@ -135,13 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn commit_without_checks_passes_only_on_top_of_the_live_commit_or_without_any_ci() {
-        let on_live = verdict(&[], 2, |commit| commit.follows_live = true);
-        let without_ci = verdict(&[], 2, |commit| commit.expects_checks = false);
+    fn commit_without_checks_is_held_until_a_check_passes() {
+        static UNCHECKED: Verdict = Verdict::Unchecked;
 
         assert_eq!(verdict(&[], 1, |_| {}), Verdict::Wait(String::new()));
         assert_eq!(verdict(&[], 2, |_| {}), Verdict::Unchecked);
-        assert_eq!([on_live, without_ci], [Verdict::Deploy, Verdict::Deploy]);
+        assert_eq!(verdict(&[], 2, |commit| commit.is_live = true), Verdict::Deploy);
+        assert_eq!(verdict(&["success"], 9, |commit| commit.previous = Some(&UNCHECKED)), Verdict::Deploy);
     }
 
     #[test]
@@ -150,7 +147,7 @@ mod tests {
 
         let decided = verdict(&[], 9, |commit| {
             commit.previous = Some(&FAILED);
-            commit.follows_live = true;
+            commit.is_live = true;
         });
 
         assert_eq!(decided, FAILED);

@@ -7,7 +7,7 @@ use integration::{DevOptions, DevProcess, eventually};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{Forge, Hook, PASSWORD, USER, connect, push_event, wait_for_body};
+use super::{Forge, Hook, connect, push_event, wait_for_body};
 use crate::support::{body, pm_line};
 
 /// A cluster that has deployed the first commit of a forge with an API.
@@ -224,24 +224,6 @@ async fn skipped_pipeline_does_not_ship_the_failed_commit_below_it() -> Result<(
     let fixed = gitlab.push("fixed").await?;
     gitlab.set("statuses", json!([job(&fixed, 3, "success")]))?;
     gitlab.ends_with("fixed").await
-}
-
-#[tokio::test]
-async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
-    let mut scenario = Scenario::start("github", "--poll=false").await?;
-    let parent = newest_commit(&scenario.forge)?;
-    scenario.set("statuses", json!([job(&parent, 0, "failed")]))?;
-    scenario.push("a typo [skip ci]").await?;
-    let repository = json!({ "url": scenario.forge.url, "keys": { "user": USER, "password": PASSWORD } });
-
-    for kind in ["github", "gitlab"] {
-        scenario.set("kind", json!(kind))?;
-        let result = scenario.run_task(&repository).await?;
-
-        assert_eq!(result["parent"], parent, "{result}");
-        assert_eq!(result["is_parent_held"], true, "{result}");
-    }
-    scenario.ends_with("first").await
 }
 
 #[tokio::test]

@@ -92,7 +92,7 @@ pub struct Watch {
 /// The facts about a repository that outlast its newest commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookFindings {
-    /// True once a commit has had checks.
+    /// True once a commit has had checks. Only the replay of older logs needs it.
     pub has_checks: bool,
     /// True if the looks fail because the credentials are refused.
     pub is_refused: bool,

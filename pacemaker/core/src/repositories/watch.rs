@@ -172,7 +172,7 @@ pub(crate) const fn is_active(watch: &Watch) -> bool {
 }
 
 /// True if the branch is known to have checks. Older programs recorded only the last verdict.
-pub fn expects_checks(watch: &Watch) -> bool {
+fn expects_checks(watch: &Watch) -> bool {
     let verdict = watch.head.as_ref().map(|head| &head.verdict);
     watch.findings.has_checks || matches!(verdict, Some(Verdict::Failed(_) | Verdict::TimedOut(_)))
 }

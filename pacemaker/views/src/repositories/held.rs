@@ -65,8 +65,12 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
         Verdict::Unchecked => {
             let connect = connect_command(repository, name, &repository.url);
             next += &format!("; if you have removed CI, run `{connect} --wait-for-checks=false`");
-            let reason = "has no checks, and may include commits that have not passed theirs";
-            (FailedChecks, reason.to_owned())
+            if repository.folder.directory.is_some() {
+                // In a monorepo, CI often skips the commits for other folders. These are not worth a notification.
+                (Waiting, "has no checks, perhaps because it only changes other folders".to_owned())
+            } else {
+                (FailedChecks, "has no checks".to_owned())
+            }
         }
         Verdict::Deploy if last_error(repository).is_some() => return None,
         Verdict::Deploy | Verdict::Earlier if commits::is_overruled(application, &commit) => {

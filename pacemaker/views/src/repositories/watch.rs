@@ -1,6 +1,5 @@
 //! Decides what to ask a forge about a repository, and judges the newest commit and its checks.
 
-use common::forge::checks::Checks;
 use common::forge::verdict::{Candidate, Verdict, decide};
 use common::id::{ApplicationId, Generation};
 use common::repository::{FetchError, ForgeAction, ForgeResult};
@@ -9,7 +8,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::RecordLook;
 use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::repositories::commits;
-use pacemaker_core::repositories::watch::{self, has_seen};
+use pacemaker_core::repositories::watch::has_seen;
 use pacemaker_core::text::truncate_message;
 
 /// How long looks may fail before the channels are notified. Forges are down for minutes now and then.
@@ -33,13 +32,11 @@ pub fn judge_look(state: &State, id: ApplicationId, look: &FinishedLook, now: Ti
     let watch = &application.repository.as_ref()?.watch;
 
     let mut findings = watch.findings.clone();
-    findings.has_checks = watch::expects_checks(watch) || result.is_parent_held || result.checks != Checks::default();
 
     let outcome = if let (None, Some(commit)) = (&result.error, &result.commit) {
         findings.renamed_to = result.renamed_to.as_deref().map(truncate_message);
         let same_head = watch.head.as_ref().filter(|head| head.commit == *commit);
         let is_overruled = commits::is_overruled(application, commit);
-        let mut lineage = result.parent.iter().chain([commit]);
         let verdict = decide(&Candidate {
             checks: watch.waits_for_checks.then_some(&result.checks),
             previous: same_head.map(|head| &head.verdict),
@@ -47,9 +44,8 @@ pub fn judge_look(state: &State, id: ApplicationId, look: &FinishedLook, now: Ti
             least_wait: look.least_wait,
             is_asked: watch.is_asked,
             is_overruled,
-            follows_live: !is_overruled && lineage.any(|commit| commits::is_live(application, commit)),
+            is_live: !is_overruled && commits::is_live(application, commit),
             was_deployed: has_seen(application, commit),
-            expects_checks: findings.has_checks,
         });
         Ok((commit.clone(), verdict))
     } else {

@@ -91,12 +91,6 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
             ForgeError::Refused(StatusCode::FORBIDDEN) => ForgeError::ChecksRefused(api.forge.permissions_for_checks()),
             error => error,
         })?;
-        if result.checks == Checks::default() {
-            result.parent = api.only_parent(commit).await?;
-        }
-        if let Some(parent) = &result.parent {
-            result.is_parent_held = api.fetch_checks(parent).await?.block_deployment();
-        }
         result.forge = Some(api.forge);
 
         // GitHub allows an address only 60 requests an hour without a token. A pause also delays webhooks, so there is
@@ -225,27 +219,6 @@ impl<'a> ForgeApi<'a> {
         }
 
         Ok(Checks::from_lists(&runs.unwrap_or_default(), jobs))
-    }
-
-    /// The parent of a commit; none for a merge, or if the token may not read it.
-    async fn only_parent(&self, commit: &str) -> Result<Option<String>, ForgeError> {
-        let (folder, key, pointer) = match self.forge {
-            Forge::GitHub | Forge::Gitea => ("git", "parents", "/0/sha"),
-            Forge::GitLab => ("repository", "parent_ids", "/0"),
-        };
-
-        let path = format!("/{folder}/commits/{commit}");
-        let body = match self.send(Method::GET, &path, None).await {
-            Err(ForgeError::Refused(status)) if status.is_client_error() => return Ok(None),
-            response => read(response?).await?,
-        };
-
-        let parents = &body[key];
-        let is_merge = parents.get(1).is_some();
-        if is_merge {
-            return Ok(None);
-        }
-        Ok(parents.pointer(pointer).and_then(Value::as_str).map(str::to_owned))
     }
 
     /// The entries of all pages of a list. A forge may use shorter pages than it is asked for.

@@ -171,10 +171,7 @@ impl Project {
         {
             let check = |status: &str| json!({ "context": "tests", "status": status });
             match commit.change {
-                Change::Skipped | Change::Elsewhere => {
-                    result.parent = Some(commit.parent.to_string());
-                    result.is_parent_held = self.commits[commit.parent].change == Change::Broken;
-                }
+                Change::Skipped | Change::Elsewhere => {}
                 _ if !commit.has_ended => result.checks.add(&check("pending")),
                 Change::Good => result.checks.add(&check("success")),
                 Change::Broken => result.checks.add(&check("failure")),
@@ -393,13 +390,24 @@ fn skipped_checks_do_not_ship_a_failed_commit_that_the_cluster_never_saw() {
 }
 
 #[test]
-fn project_that_removed_its_ci_continues_after_one_manual_deployment() {
+fn commit_without_checks_is_held_even_on_top_of_the_live_commit() {
     let mut project = Project::new(1);
-    project.push(Change::Broken);
-    project.push(Change::Skipped);
-    project.deploy_by_hand();
 
     project.push(Change::Skipped);
+    project.settle();
+
+    assert!(project.is_live(0));
+    assert_eq!(project.cause(), Some(HoldCause::FailedChecks));
+}
+
+#[test]
+fn project_that_removed_its_ci_continues_once_it_stops_waiting_for_checks() {
+    let mut project = Project::new(1);
+    project.push(Change::Skipped);
+    project.settle();
+
+    project.waits_for_checks = false;
+    project.connect();
     project.settle();
 
     assert!(project.is_live(project.head));
@@ -422,7 +430,7 @@ fn force_push_to_an_earlier_commit_is_explained_until_its_webhook_arrives() {
 
 #[test]
 fn commit_outside_the_folder_is_not_held() {
-    let mut project = Project::new(1);
+    let mut project = Project::new(4);
     let release = project.release();
 
     project.push(Change::Elsewhere);
