@@ -23,6 +23,12 @@ const RUN_IF_NO_TABLES: &str = concat!(
     r#"child_process.execFileSync("node", [file], {stdio: "inherit"}); "#,
     "process.exit() })(process.argv[1])'",
 );
+/// Fails unless `drizzle-kit push` has reported success in the file `$log`. The program exits with 0 after it has
+/// refused a change, and after an error of the database.
+const CHECK_PUSH: &str = concat!(
+    r#"grep -qE 'Changes applied|No changes detected' "$log" || "#,
+    "{ echo 'drizzle-kit push has not applied the schema: make this change with a migration' >&2; exit 1; }",
+);
 /// Python's tools for migrations.
 const PYTHON_TOOLS: &str = "flask-migrate|flask-alembic|alembic|yoyo-migrations|sqlalchemy-migrate";
 /// The programs for migrations whose packages have other names.
@@ -109,8 +115,18 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     } else if may_migrate(survey, draft) || is_left_to_image {
         draft.notice(describe_manual_migration(survey, &package, &command));
     } else {
-        draft.release_commands.push(command);
+        draft.release_commands.push(with_push_check(command, script.map(|(_, text)| text)));
     }
+}
+
+/// Makes a command fail if it runs `drizzle-kit push`, itself or in its `script`, and the schema was not applied.
+fn with_push_check(command: Command, script: Option<&str>) -> Command {
+    if !script.unwrap_or(&command.text).contains("drizzle-kit push") {
+        return command;
+    }
+
+    let text = format!(r#"log=$(mktemp); {} 2>&1 | tee "$log"; {CHECK_PUSH}"#, command.text);
+    Command::script(text, &command.reason, "`drizzle-kit push` runs before each release, and must apply the schema")
 }
 
 /// A file that shows that the project has migrations, for any tool and in any directory.

@@ -262,6 +262,14 @@ fn nothing_in_a_build_or_a_release_waits_for_an_answer() {
 }
 
 #[test]
+fn release_fails_unless_drizzle_reports_that_it_has_pushed_the_schema() {
+    check(
+        &[("package.json", &package("drizzle-kit", "")), ("drizzle.config.ts", "")],
+        &["npx drizzle-kit push 2>&1 | tee", "grep -qE 'Changes applied|No changes detected'"],
+    );
+}
+
+#[test]
 fn a_project_that_reads_no_port_gets_a_variable_for_it() {
     let server = ("server.js", "const { DB_PROD_HOST, DB_USER, DB_PASS, DB_NAME, ADMIN_PASSWORD } = process.env");
 
