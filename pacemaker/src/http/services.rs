@@ -185,7 +185,7 @@ async fn export(
     let access = RecordTransfer { application, service: service.clone(), is_import: false };
     record_access(&api, &caller, access).await?;
 
-    let export = transfer.export().await.map_err(|error| copy_failed(&service, &error))?;
+    let export = transfer.export_for_user().await.map_err(|error| copy_failed(&service, &error))?;
     let content = export.content.inspect_err(move |error| {
         tracing::warn!(%application, %service, %error, "an export was interrupted");
     });

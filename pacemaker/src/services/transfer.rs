@@ -39,6 +39,15 @@ pub(crate) struct Export {
     pub(crate) warning: Option<BackupWarning>,
 }
 
+impl Export {
+    /// Fails if the content has a warning.
+    fn without_warning(self) -> io::Result<Self> {
+        let Some(warning) = &self.warning else { return Ok(self) };
+        let reason = format!("could not export it. {} `pm service backup` copies them anyway", warning.message);
+        Err(io::Error::other(reason))
+    }
+}
+
 /// Where an import goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ImportTarget {
@@ -159,6 +168,13 @@ impl Transfer {
         self.provider.export(self.request.clone()).await
     }
 
+    /// Reads the live data for a download, which cannot carry a warning as a backup does. Users rely on the export of
+    /// a managed server being of one moment, so any other result is an error.
+    pub(crate) async fn export_for_user(&self) -> io::Result<Export> {
+        let export = self.export().await?;
+        if self.is_managed() { export.without_warning() } else { Ok(export) }
+    }
+
     /// Reads the data that a swap has kept under this number.
     pub(crate) fn export_replaced(&self, number: u64) -> Content {
         self.provider.export_replaced(self.request.clone(), number)
@@ -272,5 +288,16 @@ mod tests {
         let error = abort_while_reading(stream::pending().boxed()).await;
 
         assert_eq!(error.to_string(), "the import was aborted");
+    }
+
+    #[test]
+    fn export_that_is_not_of_one_moment_fails_with_the_reason() {
+        let export = |warning: Option<BackupWarning>| Export { content: stream::empty().boxed(), warning };
+        let warning = BackupWarning::new("The keys are not of one moment.".to_owned());
+
+        let error = export(Some(warning)).without_warning().err().unwrap();
+
+        assert!(error.to_string().contains("not of one moment"), "{error}");
+        assert!(export(None).without_warning().is_ok());
     }
 }
