@@ -45,6 +45,7 @@ features! {
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",
+        ChannelsLeaveWithUsers: "removing the channels of a removed user",
         OnePlan: "one plan for all applications",
     ],
 }

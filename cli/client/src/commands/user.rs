@@ -6,6 +6,7 @@ mod provider;
 mod role;
 
 use clap::Subcommand;
+use common::api::notifications::{self, ChannelView};
 use common::api::sessions::{WHOAMI, WhoamiView};
 use common::api::users::{GROUPS, GroupView, LIST, LoginKind, RoleView, UserView};
 use common::text::join_or;
@@ -37,7 +38,7 @@ pub(crate) enum UserVerb {
     Groups,
     /// Remove a person, and log them out everywhere.
     ///
-    /// What they did stays in `pm user audit`.
+    /// The channels that they added are removed too. What they did stays in `pm user audit`.
     Remove {
         /// The person's name.
         name: UserName,
@@ -166,6 +167,8 @@ async fn list_groups(connection: &Connection) -> CommandResult {
 async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is_confirmed: bool) -> CommandResult {
     let action = format!("remove `{name}`");
     let account = find_user(connection, name, action.clone()).await?;
+    let channels = connection.get(&notifications::LIST, (), &action).await?;
+    let added_channels = describe_added_channels(&channels, &account, keeps_tokens);
 
     if !is_confirmed {
         let tokens = match (account.tokens.is_empty(), keeps_tokens) {
@@ -180,14 +183,35 @@ async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is
         } else {
             " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
         };
-        let warning = format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
+        let warning =
+            format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}{added_channels}");
         let yes_command = removal_command(name, keeps_tokens);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
 
     let key = idempotency_key()?;
     connection.client.remove_user(name, keeps_tokens, &key).await.map_err(connection.failed(action))?;
-    connection.print(&account, |account| format!("Removed `{}`.", account.name))
+    connection.print(&account, |account| format!("Removed `{}`.{added_channels}", account.name))
+}
+
+/// The sentences about the shared channels that are removed with a user. They are empty if there are no such channels.
+fn describe_added_channels(channels: &[ChannelView], account: &UserView, keeps_tokens: bool) -> String {
+    let is_removed =
+        |author: &String| author == account.name.as_str() || (!keeps_tokens && account.tokens.contains(author));
+    let receivers: Vec<&str> = channels
+        .iter()
+        .filter(|channel| channel.user.is_none() && channel.by.as_ref().is_some_and(is_removed))
+        .map(|channel| channel.receiver.as_str())
+        .collect();
+    if receivers.is_empty() {
+        return String::new();
+    }
+
+    format!(
+        " That ends the notifications that they added, to {}. If your team needs them, add them again with \
+         `pm notify add`.",
+        receivers.join(", ")
+    )
 }
 
 /// The command that repeats a removal without the confirmation prompt.

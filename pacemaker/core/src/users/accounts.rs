@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use common::digest::Digest;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, ChannelId};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::routing_table::Route;
 use common::time::Span;
@@ -71,13 +72,37 @@ impl LogCommand for InviteUser {
     }
 }
 
-/// Removes a user.
+/// Removes a user, and the channels that the user has added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveUser {
     /// The user.
     pub person: UserName,
     /// True if tokens that the user created for programs stay valid.
     pub keeps_tokens: bool,
+}
+
+impl RemoveUser {
+    /// The channels that were added by the user, or with a token that the removal revokes. Their addresses may be the
+    /// user's own, and messages contain the output of applications.
+    fn channels(&self, state: &State, kept_hashes: &BTreeSet<String>) -> Vec<ChannelId> {
+        if !state.supports(Feature::ChannelsLeaveWithUsers) {
+            return Vec::new();
+        }
+
+        let mut authors: BTreeSet<String> = state
+            .tokens
+            .iter()
+            .filter(|(hash, token)| token.owner.as_ref() == Some(&self.person) && !kept_hashes.contains(*hash))
+            .map(|(_, token)| token.name.clone())
+            .collect();
+        authors.insert(self.person.to_string());
+
+        state
+            .channels()
+            .filter(|(_, channel)| channel.added_by.as_ref().is_some_and(|author| authors.contains(author)))
+            .map(|(id, _)| id)
+            .collect()
+    }
 }
 
 impl LogCommand for RemoveUser {
@@ -108,6 +133,9 @@ impl LogCommand for RemoveUser {
             .map(|(hash, _)| hash.clone())
             .collect();
 
+        for channel in self.channels(state, &kept_hashes) {
+            state.notifications.channels.remove(&channel);
+        }
         state.people.persons.remove(name);
         state.people.sessions.retain(|_, session| session.person != *name);
         state.people.ssh_keys.retain(|_, key| key.person != *name);

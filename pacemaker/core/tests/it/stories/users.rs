@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::api::changes::ChangeFilter;
+use common::api::notifications::ChannelKind;
 use common::digest::Digest;
 use common::id::TokenId;
 use common::rights::UserRole;
@@ -10,10 +11,11 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
-    ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn, RejectionCode,
-    RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
+    AddChannel, ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn,
+    RejectionCode, RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
 use pacemaker_core::lookups::scopes;
+use pacemaker_core::records::notifications::Subscription;
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::{Author, Grant, Scope, SecondFactor};
 use pacemaker_core::users::accounts::Grantee;
@@ -184,6 +186,35 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     for secret in ["one", "two", "ci"] {
         let hash = Digest::of(secret.as_bytes());
         assert_eq!(holder::holder(&world.state, hash.as_str()), None, "{secret}");
+    }
+}
+
+#[test]
+fn removing_a_user_removes_the_channels_that_they_and_their_revoked_tokens_added() {
+    for (keeps_tokens, expected) in [(false, vec!["omar"]), (true, vec!["ci", "omar"])] {
+        let mut world = World::new(1, 1);
+        world.apply(&invite("ada", Some(Grant { role: UserRole::Developer, scope: Scope::Cluster }))).unwrap();
+        let Command::CreateToken(mut own_token) = token("ci", UserRole::Developer, Scope::Cluster) else {
+            panic!("it makes a token");
+        };
+        own_token.owner = Some("ada".parse().unwrap());
+        world.apply(&Command::CreateToken(own_token)).unwrap();
+        for author in ["ada", "ci", "omar"] {
+            let subscription = Subscription {
+                kind: ChannelKind::Webhook,
+                address: Sealed(author.to_owned()),
+                receiver: author.to_owned(),
+                scope: Scope::Cluster,
+                user: None,
+            };
+            world.apply(&authored_by(author, author, Command::AddChannel(AddChannel(subscription)))).unwrap();
+        }
+
+        world.apply(&Command::RemoveUser(RemoveUser { person: "ada".parse().unwrap(), keeps_tokens })).unwrap();
+
+        let receivers: Vec<&str> =
+            world.state.channels().map(|(_, channel)| channel.subscription.receiver.as_str()).collect();
+        assert_eq!(receivers, expected);
     }
 }
 
