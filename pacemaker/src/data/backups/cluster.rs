@@ -24,6 +24,7 @@ mod verified;
 mod write;
 
 use std::collections::BTreeSet;
+use std::io;
 
 use common::api::buckets::ENCRYPTED_SUFFIX;
 use common::digest::Digest;
@@ -40,6 +41,7 @@ pub(crate) use self::schedule::ScheduledBackups;
 pub(crate) use self::write::BackupWriter;
 use crate::auth::authority::Authority;
 use crate::auth::sealing::Sealer;
+use crate::data::bucket::BucketStore;
 
 /// The format of an archive with its packages.
 const WHOLE_FORMAT: u32 = 1;
@@ -97,6 +99,18 @@ fn folder(cluster: &str) -> String {
 /// The name of an archive, without the suffix of encrypted objects.
 fn archive_object(cluster: &str, at: Timestamp) -> String {
     format!("{}/{}.tar", folder(cluster), at.to_string().replace(':', "-"))
+}
+
+/// When the newest backup was written that is not among the known keys, whether of the cluster or of a service.
+pub(super) async fn last_foreign_write(
+    store: &BucketStore,
+    cluster: &str,
+    known_keys: impl Fn() -> BTreeSet<String>,
+) -> io::Result<Option<Timestamp>> {
+    let mut objects = store.unknown_objects(&folder(cluster), &known_keys).await?;
+    objects.retain(|object| is_archive(&object.object));
+    objects.extend(store.unknown_objects(cluster, &known_keys).await?);
+    Ok(objects.iter().map(|object| object.at).max())
 }
 
 /// True for the name of an archive, as opposed to the name of a package or a key.

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     BackUpSet, Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects,
 };
 use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::data::backups::buckets::known_objects;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::services::cleanup::CleanupKind;
@@ -20,6 +22,8 @@ use pacemaker_views::data::backups::replaced::{discarded_data, expired_backups};
 use pacemaker_views::data::backups::unsaved::due_first_backups;
 use pacemaker_views::data::backups::{buckets, has_expired_final_backups};
 
+use super::cluster::last_foreign_write;
+use crate::data::bucket::BucketStore;
 use crate::data::waiting::with_permit;
 use crate::data::{Attempt, BackupRunner};
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -161,6 +165,11 @@ impl BackupRunner {
     /// Deletes objects from a bucket in batches, and records each batch in the log.
     async fn delete_objects(&self, bucket: u32, mut keys: BTreeSet<String>) -> io::Result<()> {
         let store = self.open(bucket)?;
+        if self.may_share_objects(&store).await? {
+            tracing::debug!(bucket, "keeping old backups, because the original of this restored cluster may need them");
+            return Ok(());
+        }
+
         while !keys.is_empty() {
             // Splitting off the rest leaves one batch in `keys`.
             let rest = match keys.iter().nth(SWEEP_BATCH).cloned() {
@@ -174,6 +183,22 @@ impl BackupRunner {
             keys = rest;
         }
         Ok(())
+    }
+
+    /// True if the cluster was restored, and its original may still be using this bucket.
+    async fn may_share_objects(&self, store: &BucketStore) -> io::Result<bool> {
+        let (cluster, is_restored) =
+            self.context.read(|state| (state.cluster_id(), state.cluster_backups().restore.is_some()));
+        if !is_restored {
+            return Ok(false);
+        }
+        // The bucket need not be listed while the restore itself is recent.
+        if self.context.read(|state| buckets::may_share_objects(state, None, wall_clock())) {
+            return Ok(true);
+        }
+
+        let foreign_write = last_foreign_write(store, &cluster, || self.context.read(known_objects)).await?;
+        Ok(self.context.read(|state| buckets::may_share_objects(state, foreign_write, wall_clock())))
     }
 
     async fn delete_replaced(&self, due: &DueOrder) -> io::Result<()> {

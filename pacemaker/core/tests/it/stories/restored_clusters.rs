@@ -18,6 +18,7 @@ use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::records::cluster::{ClusterBackup, LockedKey};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::recovery;
+use pacemaker_views::data::backups::buckets::may_share_objects;
 use pacemaker_views::data::backups::cluster::unsaved_change;
 use pacemaker_views::data::backups::failing::problems_of_backups;
 use pacemaker_views::data::backups::unsaved::due_first_backups;
@@ -195,6 +196,20 @@ fn new_services_are_reported_and_backed_up_until_a_restore_would_find_them() {
 }
 
 /// K6
+#[test]
+fn restored_cluster_deletes_no_backup_until_its_original_has_been_silent_for_two_days() {
+    let mut world = shop(1, 1);
+    assert!(!may_share_objects(&world.state, Some(world.now), world.now));
+
+    lose_all(&mut world, 11);
+
+    let day = |number: u64| world.now.after(Span::seconds(number * 24 * 3_600));
+    assert!(may_share_objects(&world.state, None, day(1)));
+    assert!(!may_share_objects(&world.state, None, day(3)));
+    assert!(may_share_objects(&world.state, Some(day(29)), day(30)));
+    assert!(!may_share_objects(&world.state, Some(day(27)), day(30)));
+}
+
 #[test]
 fn nothing_of_an_application_runs_before_all_its_data_is_back() {
     let mut world = shop(2, 1);
