@@ -49,6 +49,7 @@ features! {
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",
         NumberedRollbacks: "rollbacks that name their release",
+        ChannelsLeaveWithUsers: "removing the channels of a removed user",
         OnePlan: "one plan for all applications",
     ],
 }
