@@ -212,7 +212,7 @@ impl Local {
             }
             Event::RestartExpected { instance, run } => {
                 self.update_run(instance, run, |local| {
-                    local.expects_restart = local.has_run_for(PLANNED_END_AFTER, now)
+                    local.expects_restart = local.has_run_for(PLANNED_END_AFTER, now);
                 });
             }
             Event::KilledAtDeadline { instance, kill } => self.on_killed_at_deadline(instance, kill),
