@@ -63,6 +63,8 @@ pub(crate) struct Draft {
     pub(crate) stop: Option<Value>,
     /// The absolute paths of the disks that the files of other platforms declare.
     pub(crate) disks: Vec<String>,
+    /// The volumes of a compose file that are outside of the project and have no variable, each with its place.
+    pub(crate) outside_volumes: Vec<(String, String)>,
     /// The directory of a workspace's member, with a slash at its end; empty for a whole project.
     pub(crate) prefix: String,
     /// True if the needs were worked out for each member of a workspace.
@@ -71,6 +73,8 @@ pub(crate) struct Draft {
     pub(crate) is_member: bool,
     /// The queues and schedulers of members, until all members are known.
     pub(crate) member_queues: Vec<member::MemberQueue>,
+    /// The libraries for background work that the plan names.
+    pub(crate) named_queues: BTreeSet<&'static str>,
     /// True for a member without its own example of variables. It sees that of its workspace.
     pub(crate) inherits_example: bool,
     /// True if a file has declared only workers, although the project has a web server.
@@ -241,6 +245,8 @@ pub(crate) const GUESS_SUFFIX: &str = " (a guess)";
 
 /// The instance type that gets the requests.
 pub(crate) const WEB: &str = "web";
+/// The directory of the package that stands in for a disk outside of the package.
+pub(crate) const DISK_DIRECTORY: &str = "disk";
 
 impl Process {
     /// A type with defaults for everything else.

@@ -13,9 +13,11 @@ mod environments;
 mod examples;
 mod extensions;
 mod files;
+mod ignored_settings;
 pub(crate) mod keep;
 mod letter_case;
 mod migrations;
+mod outside_directories;
 mod port;
 mod rails;
 pub(crate) mod slow_visitors;
@@ -36,6 +38,8 @@ use crate::languages::node::candidate;
 use crate::languages::python;
 use crate::source::Source;
 use crate::source::existing::ExistingApplication;
+
+pub(super) use self::workers::other_lists::report as report_other_queues;
 
 /// The location of an application's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         background::find(source, draft);
     }
     drivers::add(source, draft);
+    ignored_settings::warn(source, draft);
     // Another member of a workspace may have the driver.
     draft.needs.required.retain(|name, _| !source.existing.service_variables.contains(name));
     examples::name_unused(source, &read_names, draft);
@@ -149,6 +154,7 @@ fn add_from_language(
     values::add(&survey, &variables, draft);
     rails::add_master_key(&survey, draft);
     files::add(&survey, &variables, storage, draft);
+    outside_directories::add(&survey, &variables, draft);
 
     if let Some(settings) = &settings {
         settings.adapt(&survey, draft);

@@ -4,6 +4,7 @@ pub(crate) mod app_json;
 pub(crate) mod aptfile;
 pub(crate) mod crontab;
 pub(crate) mod declarations;
+mod described_crons;
 pub(crate) mod dotcloud;
 pub(crate) mod procfile;
 mod reader;

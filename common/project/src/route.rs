@@ -105,6 +105,10 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     }
 
     vercel::add(source, &mut draft)?;
+    if draft.is_image() {
+        needs::report_other_queues(&source.building(file, stage), &mut draft);
+        crontab::name_unused(&source.building(file, stage), &mut draft);
+    }
     cron::finalize(&mut draft);
     background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
@@ -147,7 +151,11 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> 
         && source.supports(Capability::Images)
     {
         return from_compose().or_else(|error| {
-            let mut draft = native.map_err(|_| error.clone())?;
+            let mut draft = if has_dockerfile && built_image::is_preferred(source) {
+                from_dockerfile(&[])
+            } else {
+                native.map_err(|_| error.clone())?
+            };
             draft.warn(format!("{error}, so the project's other files are used"));
             Ok(draft)
         });
@@ -219,6 +227,9 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
     if is_recognised && draft.has_no_processes() {
         docker::add_command(source, &mut draft);
     }
+    if !is_recognised {
+        check_commands_without_image(source, &draft)?;
+    }
     compose::add_pending_workers(&mut draft);
     if let Some(reason) = draft.refusal {
         return Err(DetectionError(reason));
@@ -241,8 +252,23 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionErro
         needs::add(source, &mut draft);
         crontab::name_unused(source, &mut draft);
     }
+    declarations::warn_about_outside_volumes(&mut draft);
     draft.check_guessed_paths(source.existing);
     Ok(draft)
+}
+
+/// Refuses the commands of a compose file if nothing would install their programs.
+fn check_commands_without_image(source: &Source<'_>, draft: &Draft) -> Result<(), DetectionError> {
+    let is_of_compose = |process: &draft::Process| compose::FILES.iter().any(|file| process.reason.starts_with(file));
+    if draft.has_no_processes() || !source.has(dockerfile::FILE) || !draft.processes.iter().all(is_of_compose) {
+        return Ok(());
+    }
+
+    Err(DetectionError(format!(
+        "the commands of the compose file need the image of {}, which cannot be translated: \
+         run `pm deploy --dockerfile`",
+        dockerfile::FILE
+    )))
 }
 
 fn name_ignored_configs(source: &Source<'_>, draft: &mut Draft) {

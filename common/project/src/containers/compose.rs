@@ -39,7 +39,7 @@ use crate::evidence::dockerfile::choice::has_word;
 use crate::source::Source;
 
 pub(crate) use application::draft;
-pub(crate) use data_directories::{DataVolume, add_volumes, is_below};
+pub(crate) use data_directories::{DataVolume, add_volumes, dockerfile_volumes, is_below};
 use file::ComposeFile;
 pub(crate) use own_services::data_volumes;
 use public_env::Values;

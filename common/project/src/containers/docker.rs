@@ -58,10 +58,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let program = start_command(&instructions);
     let (Some(language), Some(program)) = (language, program) else {
         let line = bases.last().map_or(1, |base| base.line);
-        draft.notice(format!(
-            "{FILE}:{line} is not carried over: it must begin with the official image of a language and end with a \
-             command; the project's other files are used instead"
-        ));
+        let reason = if bases.len() > 1 {
+            "it has several stages"
+        } else {
+            "it must begin with the official image of a language and end with a command"
+        };
+        draft
+            .notice(format!("{FILE}:{line} is not carried over: {reason}; the project's other files are used instead"));
         return false;
     };
 
@@ -202,13 +205,8 @@ fn translate(
             }
         }
         "COPY" | "ADD" => copy::add(rest, layout, source, draft, &reason),
-        "VOLUME" => {
-            draft.is_translated = false;
-            draft.notice(format!(
-                "{reason}: data written to {rest} is lost at the next deployment: \
-                 let the program write below its own directory, and run `pm keep APP PATH`"
-            ));
-        }
+        // `declarations` keeps the files of volumes.
+        "VOLUME" => draft.is_translated = false,
         "HEALTHCHECK" => draft.notice(format!("{reason}: write `health: {{path: …}}` in the manifest")),
         _ => {}
     }

@@ -74,7 +74,7 @@ impl Database {
             "postgres" | "postgresql" | "postgis" | "pgvector" => Some(POSTGRES),
             "mysql" | "mariadb" | "jawsdb" | "jawsdb-maria" | "cleardb" => Some(MYSQL),
             "redis" | "valkey" | "rediscloud" => Some(REDIS),
-            "mongolab" | "ormongo" => Some(MONGODB),
+            "mongo" | "mongodb" | "mongolab" | "ormongo" => Some(MONGODB),
             _ => None,
         }
     }

@@ -56,7 +56,7 @@ impl Code {
             _ => return Self::default(),
         };
         let unwanted = pattern!(
-            r"(^|/)(tests?|__tests__|e2e|cypress|spec|docs?|examples?|static|staticfiles|assets|dist|build|coverage|site-packages|migrations)/|^(public/.*js$|client/|frontend/)|[._](test|spec|d|min|example|sample)\.\w+$|(^|/)(test_|conftest|playwright|vitest|jest)[^/]*$"
+            r"(^|/)(tests?|__tests__|e2e|cypress|spec|docs?|examples?|static|staticfiles|assets|dist|build|coverage|site-packages|migrations)/|^(public/.*js$|client/|frontend/)|[._](test|spec|d|min|example|sample)\.\w+$|(^|/)(test_|conftest|quicktest|smoketest|runtests|playwright|vitest|jest)[^/]*$"
         );
 
         let mut paths: Vec<&String> =

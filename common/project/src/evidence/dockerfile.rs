@@ -93,11 +93,20 @@ pub(crate) fn last_arguments(source: &Source<'_>, name: &str) -> Option<String> 
 
 /// The values of the variables that the image's last stage sets.
 pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
+    named_environment(source).into_iter().map(|(_, value)| value).collect()
+}
+
+/// The value that the image's last stage gives a variable.
+pub(crate) fn variable(source: &Source<'_>, name: &str) -> Option<String> {
+    named_environment(source).into_iter().rfind(|(other, _)| other == name).map(|(_, value)| value)
+}
+
+/// The variables that the image's last stage sets, with their values.
+pub(crate) fn named_environment(source: &Source<'_>) -> Vec<(String, String)> {
     last_stage(&built_text(source))
         .iter()
         .filter(|instruction| instruction.name == "ENV")
         .flat_map(|instruction| variables(&instruction.rest))
-        .map(|(_, value)| value)
         .collect()
 }
 

@@ -1,5 +1,6 @@
 //! Node.js: `package.json` determines what is installed, built and started.
 
+mod asset_build;
 pub(crate) mod candidate;
 mod committed;
 mod packages;
@@ -59,6 +60,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let manager = add_runtime(source, draft, &package);
     let used = frameworks_of(source);
     add_own_build(source, draft, &package, &used, &manager);
+    if script(&package, "build").is_none() && package.get("workspaces").is_none() {
+        add_nested_builds(source, asset_build::directories_of_dockerfile(source), draft);
+    }
 
     if draft.needs_server() {
         let has_scripts = ["start", "build"].iter().all(|name| script(&package, name).is_some());
@@ -305,18 +309,22 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
 
 /// Adds the build of a project whose server uses another language.
 pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
-    match read_package_json(source) {
-        Some(Ok(package)) if script(&package, "build").is_some() => {
-            version::toolchain(source, draft, &package);
-            let manager = add_install(source, draft, &package);
-            // The build commands of another platform's file may need the other language's packages.
-            let declared = std::mem::take(&mut draft.declared_build);
-            add_own_build(source, draft, &package, &[], &manager);
-            draft.declared_build = declared;
-        }
-        Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
-        Some(Ok(_)) | None => {}
+    let package = match read_package_json(source) {
+        Some(Ok(package)) => package,
+        Some(Err(reason)) => return draft.notice(format!("{reason}, so the file is left out")),
+        None => return,
+    };
+    let Some(build) = asset_build::find(source, &package) else { return asset_build::name_unused(&package, draft) };
+
+    version::toolchain(source, draft, &package);
+    let manager = add_install(source, draft, &package);
+    // The build commands of another platform's file may need the other language's packages.
+    let declared = std::mem::take(&mut draft.declared_build);
+    add_own_build(source, draft, &package, &[], &manager);
+    if build != "build" && script(&package, "heroku-postbuild").is_none() {
+        draft.prepare(manager.command(&format!("run {}", quoted(build))), FILE);
     }
+    draft.declared_build = declared;
 }
 
 /// Adds the assets of a project without a script `build`: the packages for its `postinstall`, and the builds in
@@ -329,17 +337,26 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let has_build = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.
     let installs = script(&root, "postinstall").is_some() && root.get("dependencies").is_some();
-    if installs && !has_build {
+    if installs && asset_build::find(source, &root).is_none() {
         add_packages(source, draft);
     }
 
-    let directories = source
-        .paths
-        .iter()
-        .filter(|path| !has_build && nested_package.is_match(path) && !path.starts_with("docs/"))
-        .filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'))
-        .filter(|directory| !members::is_aside(directory));
-    for directory in directories.take(NESTED_MAX) {
+    if has_build {
+        return;
+    }
+
+    let mut directories = asset_build::directories_of_dockerfile(source);
+    directories.extend(
+        source
+            .find(|path| nested_package.is_match(path) && !path.starts_with("docs/"))
+            .filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'))
+            .filter(|directory| !members::is_aside(directory)),
+    );
+    add_nested_builds(source, directories, draft);
+}
+
+fn add_nested_builds(source: &Source<'_>, directories: BTreeSet<&str>, draft: &mut Draft) {
+    for directory in directories.into_iter().take(NESTED_MAX) {
         let mut nested_draft = Draft::new(&draft.name);
         members::within(source, directory, |source| add_assets(source, &mut nested_draft));
         draft.add_nested_build(directory, nested_draft, committed::committed_result(source, directory).as_deref());
@@ -350,7 +367,7 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
 pub(crate) fn add_imported_packages(source: &Source<'_>, draft: &mut Draft) {
     let package = read_package_json(source).and_then(Result::ok).unwrap_or_default();
     let is_locked = source.has("package-lock.json") || source.has("yarn.lock");
-    if is_locked && script(&package, "build").is_none() && package.get("dependencies").is_some() {
+    if is_locked && asset_build::find(source, &package).is_none() && package.get("dependencies").is_some() {
         add_packages(source, draft);
     }
 }
@@ -359,7 +376,7 @@ pub(crate) fn add_imported_packages(source: &Source<'_>, draft: &mut Draft) {
 pub(crate) fn add_packages_unless_built(source: &Source<'_>, draft: &mut Draft) {
     let package = read_package_json(source).and_then(Result::ok).unwrap_or_default();
     let is_installed =
-        script(&package, "build").is_some() || draft.prepare.iter().any(|command| command.reason == FILE);
+        asset_build::find(source, &package).is_some() || draft.prepare.iter().any(|command| command.reason == FILE);
     if !is_installed {
         add_packages(source, draft);
     }

@@ -14,6 +14,7 @@ use super::values::FIXED_KEY;
 use super::variables::is_remote;
 use crate::draft::{Command, Draft, generate_secret};
 use crate::evidence::code::{Code, File, Match, PathError, expression};
+use crate::evidence::dockerfile;
 use crate::evidence::frameworks::SECRET_LENGTH;
 use crate::languages::python::server::managed_wsgi;
 use crate::source::pins::Subject;
@@ -69,14 +70,18 @@ impl Settings {
         let top = manage.strip_suffix("manage.py")?;
         let chosen = survey.existing.variables.get(SETTINGS_VARIABLE);
         let named = chosen.or_else(|| draft.env.get(SETTINGS_VARIABLE)).cloned();
-        let module = match named.filter(|module| chosen.is_some() || module.contains("prod")) {
+        let of_image = if draft.is_image() { dockerfile::variable(survey.source, SETTINGS_VARIABLE) } else { None };
+        let module = match named.filter(|module| chosen.is_some() || module.contains("prod")).or(of_image) {
             Some(module) => module,
             None => default_module(survey, top, draft)?,
         };
 
         let files = load(survey, top, &module);
-        let is_other =
-            |file: &File| pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path);
+        let is_other = |file: &File| {
+            let is_other_site = file.path.ends_with("/settings.py") && file.text.contains("\nINSTALLED_APPS =");
+            (is_other_site && !files.0.is_empty())
+                || pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path)
+        };
         survey.code.0.retain(|file| !is_other(file) && files.0.iter().all(|loaded| loaded.path != file.path));
         survey.code.0.splice(0..0, load(survey, top, &module).0);
 
@@ -267,10 +272,7 @@ impl Settings {
             && path == Some(Err(PathError::Computed))
             && !only_variable.is_match(value)
         {
-            draft.notice(format!(
-                "{}: MEDIA_ROOT is only known at run time, so the plan neither keeps nor serves that directory",
-                assignment.place()
-            ));
+            self.add_computed_media(survey, &assignment.place(), draft);
             return None;
         }
 
@@ -280,6 +282,21 @@ impl Settings {
 
         draft.keep(&format!("{directory}/"), &place);
         Some(directory)
+    }
+
+    /// Keeps the usual directory for uploads if the repository reserves it for them.
+    fn add_computed_media(&self, survey: &Survey<'_>, place: &str, draft: &mut Draft) {
+        let directory = format!("{}media/", self.manage.trim_end_matches("manage.py"));
+        let mut names = survey.source.paths.iter().filter_map(|path| path.strip_prefix(&directory)).peekable();
+        let has_only_placeholders = names.peek().is_some() && names.all(|name| pattern!(r"(^|/)\.\w+$").is_match(name));
+
+        if has_only_placeholders {
+            draft.keep(&directory, place);
+        } else {
+            draft.notice(format!(
+                "{place}: MEDIA_ROOT is only known at run time, so the plan neither keeps nor serves that directory"
+            ));
+        }
     }
 }
 

@@ -39,7 +39,13 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
                 && !path.contains('.')
                 && !survey.source.paths.iter().any(has_code)
         };
-        let path = survey.code.path(destination.file, expression(destination.after(), &['\n', ',', ';']));
+        let value = expression(destination.after(), &['\n', ',', ';']);
+        // Django stores uploads below MEDIA_ROOT, not below the working directory.
+        if survey.uses("Django").is_some() && value.starts_with(['"', '\'']) {
+            continue;
+        }
+
+        let path = survey.code.path(destination.file, value);
         if let Some(path) = path.ok().filter(is_upload) {
             draft.keep(&path, &destination.place());
         }

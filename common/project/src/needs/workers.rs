@@ -9,6 +9,7 @@ pub(super) mod broker;
 mod declared;
 mod laravel;
 mod node;
+pub(super) mod other_lists;
 mod python;
 mod python_queues;
 mod queue_names;
@@ -155,6 +156,7 @@ pub(super) fn names<'a>(survey: &'a Survey<'_>) -> impl Iterator<Item = &'static
 pub(super) fn find(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Vec<UsedQueue> {
     table::used(survey.language, &survey.packages)
         .map(|(queue, file)| {
+            draft.named_queues.insert(queue.name);
             let work = queue.planner.and_then(|planner| planner(survey, variables, draft));
             UsedQueue { queue, file: file.to_owned(), work }
         })

@@ -3,8 +3,10 @@
 use common::cron::Schedule;
 use common::pattern::pattern;
 
+use super::described_crons;
 use crate::draft::cron::{Cron, CronAction};
 use crate::draft::{Draft, Process};
+use crate::evidence::dockerfile;
 use crate::source::Source;
 
 /// Adds the crons that a hook installs with `crontab FILE`. `base` is the directory in which the hook runs, relative
@@ -33,10 +35,16 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft, process: &mut Process,
     }
 }
 
-/// Names a crontab of the project if the plan has no crons. Its commands have the paths of another machine.
+/// Names a crontab of the project, or else the jobs that it describes, if the plan has no crons. Their commands have
+/// the paths of another machine.
 pub(crate) fn name_unused(source: &Source<'_>, draft: &mut Draft) {
     if draft.processes.iter().any(|process| !process.crons.is_empty()) {
         return;
+    }
+
+    let own_daemon = pattern!(r"(?m)^[^#\n]*\b(crond?|supercronic)(\s|$)");
+    if draft.is_image() && own_daemon.is_match(&dockerfile::built_text(source)) {
+        return draft.explain(&dockerfile::built_file(source), "the image probably runs its own cron jobs".to_owned());
     }
 
     let names = pattern!(r"^([\w-]+/){0,2}([\w-]*cron(tab|jobs)(\.txt)?|[\w-]+\.cron(tab)?)$");
@@ -44,6 +52,8 @@ pub(crate) fn name_unused(source: &Source<'_>, draft: &mut Draft) {
     let has_jobs = |file: &&String| source.text(file).is_some_and(|text| text.lines().any(is_job));
     if let Some(file) = source.find(|path| names.is_match(path)).find(has_jobs) {
         draft.notice(format!("{file} is a crontab, which is not installed here: add its jobs with `pm cron add APP`"));
+    } else {
+        described_crons::name(source, draft);
     }
 }
 

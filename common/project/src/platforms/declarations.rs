@@ -10,6 +10,8 @@ mod railway;
 mod render;
 pub(crate) mod review;
 
+use std::path::Path;
+
 use common::application::image::absolute_path;
 use common::pattern::{capture, pattern};
 use serde_json::{Value, json};
@@ -17,7 +19,7 @@ use serde_json::{Value, json};
 use crate::containers::compose::{self, DataVolume};
 use crate::containers::docker;
 use crate::draft::programs::image_of;
-use crate::draft::{Command, Draft};
+use crate::draft::{Command, DISK_DIRECTORY, Draft};
 use crate::formats::document::Declaration;
 use crate::platforms::reader::{self, Reader};
 use crate::source::Source;
@@ -31,8 +33,6 @@ const PLATFORMS: [(&str, Reader); 4] = [
 ];
 /// The directories in which these platforms put a project's code.
 const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
-/// The directory of the package that stands in for a disk outside of the package.
-const DISK_DIRECTORY: &str = "disk";
 
 /// Adds the first file of `PLATFORMS` that the project has, or else Kamal's file, and then `nixpacks.toml`.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
@@ -124,13 +124,21 @@ fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
     ));
 }
 
-/// Keeps the files of a compose file's volumes in a project that is not built as an image. As for an image, the disks of
-/// a platform's file take precedence.
+/// Keeps the files of the volumes in a compose file and a Dockerfile, if the project is not built as an image. As for an
+/// image, the disks of a platform's file take precedence.
 pub(crate) fn add_compose_volumes(source: &Source<'_>, draft: &mut Draft) {
     let overriding_file = draft.platform_file.filter(|_| !draft.disks.is_empty());
     let code_prefix = docker::code_directory(source).map(|directory| format!("{directory}/"));
 
-    for DataVolume { path, reason, variables } in compose::data_volumes(&draft.name, source) {
+    let mut volumes = compose::data_volumes(&draft.name, source);
+    for volume in compose::dockerfile_volumes(source) {
+        match volumes.iter_mut().find(|other| other.path == volume.path) {
+            Some(other) => other.variables.extend(volume.variables),
+            None => volumes.push(volume),
+        }
+    }
+
+    for DataVolume { path, reason, variables } in volumes {
         if draft.disks.contains(&path) {
             continue;
         }
@@ -151,10 +159,7 @@ pub(crate) fn add_compose_volumes(source: &Source<'_>, draft: &mut Draft) {
             Some(inside) => inside.to_owned(),
             None if has_variable => format!("{DISK_DIRECTORY}{path}"),
             None => {
-                draft.warn(format!(
-                    "{reason}: the volume at {path} is left out, because it is outside of the project and no variable \
-                     names it: let the program write below its own directory, and run `pm keep APP PATH`"
-                ));
+                draft.outside_volumes.push((path, reason));
                 continue;
             }
         };
@@ -162,6 +167,23 @@ pub(crate) fn add_compose_volumes(source: &Source<'_>, draft: &mut Draft) {
         draft.keep(&format!("{directory}/"), &reason);
         move_variables(&path, &directory, draft);
         draft.disks.push(path);
+    }
+}
+
+/// Warns about the volumes outside of the project, unless a variable of the code has moved their data since.
+pub(crate) fn warn_about_outside_volumes(draft: &mut Draft) {
+    for (path, reason) in std::mem::take(&mut draft.outside_volumes) {
+        let directory = format!("{DISK_DIRECTORY}{path}");
+        if draft.keep.iter().any(|(kept, _)| kept.path() == Path::new(&directory)) {
+            continue;
+        }
+
+        let is_partly_kept = draft.keep.iter().any(|(kept, _)| kept.path().starts_with(&directory));
+        let subject = if is_partly_kept { "the rest of the volume" } else { "the volume" };
+        draft.warn(format!(
+            "{reason}: {subject} at {path} is left out, because it is outside of the project and no variable is known \
+             to move it: let the program write below its own directory, and run `pm keep APP PATH`"
+        ));
     }
 }
 

@@ -4,6 +4,7 @@ mod background;
 mod compose_plans;
 mod container_files;
 mod declared;
+mod described_work;
 mod formats;
 mod frontends;
 mod guesses;

@@ -8,7 +8,7 @@ use common::application::keep::{KeptPath, UnkeptFiles};
 
 use super::contents::is_guard;
 use super::generated::is_build_output;
-use super::names::{DATA_DIRECTORIES, is_code, is_database, is_one_of};
+use super::names::{DATA_DIRECTORIES, is_code, is_database, is_one_of, is_transient};
 use super::written::{is_new, start_of, written_since};
 use crate::machine::directories::WorkDirectory;
 
@@ -27,6 +27,11 @@ pub(crate) fn unkept_files(directory: &WorkDirectory, data_paths: &[KeptPath]) -
     let mut sizes = BTreeMap::<PathBuf, u64>::new();
     let mut checked = BTreeMap::new();
     for (file, bytes) in written_since(directory, start_of(directory)) {
+        let is_compiled_template = is_code(&file) && is_transient(&file);
+        if is_compiled_template {
+            continue;
+        }
+
         let path = data_paths
             .iter()
             .map(KeptPath::relative)

@@ -37,6 +37,15 @@ fn advice(directory: &WorkDirectory) -> Vec<String> {
     unkept_files(directory, &[]).into_iter().map(|files| files.path).collect()
 }
 
+#[test]
+fn compiled_templates_are_not_advised() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [("var/templates_c/ab12.page.tpl.php", "<?php echo 1;"), ("uploads/a.png", "x")];
+    let directory = instance(root.path(), &[("index.php", "x")], &written);
+
+    assert_eq!(advice(&directory), ["uploads"]);
+}
+
 /// D1
 #[test]
 fn databases_and_keys_are_data_but_caches_and_pictures_are_not() {
@@ -223,6 +232,16 @@ fn account_in_a_php_file_is_kept_but_a_compiled_template_is_not() {
     let directory = started(instance(root.path(), &shipped, &written));
 
     assert_eq!(decisions(&directory), ["`site/users/ann.php`", ""]);
+}
+
+#[test]
+fn uploaded_script_in_an_ignored_directory_is_kept() {
+    let root = tempfile::tempdir().unwrap();
+    let shipped = [(".gitignore", "/scripts/*\n"), ("scripts/__init__.py", "")];
+
+    let directory = started(instance(root.path(), &shipped, &[("scripts/hello.py", "print(1)")]));
+
+    assert_eq!(decisions(&directory), ["`scripts/hello.py`", ""]);
 }
 
 #[test]

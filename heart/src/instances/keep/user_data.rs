@@ -34,6 +34,9 @@ const SINGLE_FILES_MAX: usize = 4;
 /// Extensions of the files that applications render from their data.
 const RENDERED_EXTENSIONS: [&str; 6] = ["br", "css", "gz", "htm", "html", "xml"];
 
+/// Extensions of the scripts that users upload. Applications rarely generate such files.
+const SCRIPT_EXTENSIONS: [&str; 4] = ["lua", "py", "rb", "sh"];
+
 /// The data that an instance has written outside its kept paths. `data_paths` keep its databases and keys. Blocks.
 pub(crate) fn written_data(directory: &WorkDirectory, data_paths: &[KeptPath]) -> WrittenData {
     if !knows_release(directory) {
@@ -192,12 +195,16 @@ impl<'a> DataSearch<'a> {
             return None;
         }
         if is_code(path) {
-            // A pattern for all code in a directory stands for compiled templates, and one for a file for settings.
+            // A pattern for one file stands for settings.
             let neighbor = path.with_file_name("pm-neighbor").with_extension(path.extension()?);
             if self.is_ignored(path) && !self.is_ignored(&neighbor) {
                 return Some(FileKind::Settings);
             }
-            return (file.is_new && is_record_in_php(&self.directory.written(), path)).then_some(FileKind::Data);
+
+            // A pattern for all code in a directory stands for scripts of users, or in PHP for compiled templates.
+            let is_script = is_one_of(path.extension(), &SCRIPT_EXTENSIONS) && self.is_ignored(path);
+            let is_data = is_script || is_record_in_php(&self.directory.written(), path);
+            return (file.is_new && is_data).then_some(FileKind::Data);
         }
         (names::is_upload(path) || names::has_records(path) || self.is_ignored(path)).then_some(FileKind::Data)
     }

@@ -9,6 +9,7 @@ use common::application::image::ImageSource;
 use common::application::{InstanceTypeSpec, Program, VersionSpec};
 use common::id::{ApplicationName, WorkspaceStub};
 use common::manifest::overrides::parse_service_setting;
+use common::revision::Revision;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -205,10 +206,11 @@ impl Facts {
         } = &**spec;
 
         self.add(Part::Code, "", (code.id(), package, has_sandbox, home, logs));
-        self.show(
-            Part::Code,
-            [("", revision.as_ref().map_or_else(|| code.id(), |revision| format!("commit {:.8}", revision.commit)))],
-        );
+        let describe = |revision: &Revision| {
+            let mark = if revision.is_changed { "+" } else { "" };
+            format!("commit {:.8}{mark}", revision.commit)
+        };
+        self.show(Part::Code, [("", revision.as_ref().map_or_else(|| code.id(), describe))]);
         self.add_all(Part::InheritedVariable, workspace_secrets);
 
         for mut spec in instance_types.iter().cloned() {

@@ -109,7 +109,9 @@ impl Baseline {
                 let present_major = state.server_of(owner.id, name)?.server_major;
                 let was_named_before =
                     self.running.used_services().any(|old| old.name == *name && old.version == Some(major));
-                if was_named_before || present_major == Some(major) {
+                // The server of a failed first deployment may not have reported its version.
+                let is_unknown = present_major.is_none() && owner.current.is_none();
+                if was_named_before || is_unknown || present_major == Some(major) {
                     return None;
                 }
 

@@ -49,6 +49,24 @@ pub(super) fn volumes_of(source: &Source<'_>, file: &ComposeFile, service: &Serv
         .collect()
 }
 
+/// The data directories that the project's Dockerfile declares.
+pub(crate) fn dockerfile_volumes(source: &Source<'_>) -> Vec<DataVolume> {
+    let environment = dockerfile::named_environment(source);
+    let code_prefix = format!("{}/", dockerfile::working_directory(source).unwrap_or_default());
+    let has_code = |path: &str| path.strip_prefix(&code_prefix).is_some_and(|inside| has_project_files(source, inside));
+
+    let mut paths = dockerfile::volumes(&dockerfile::built_text(source), None);
+    paths.retain(|path| may_have_data(source, path) && !has_code(path));
+    paths
+        .into_iter()
+        .map(|path| DataVolume {
+            variables: environment.iter().filter(|(_, value)| is_below(value, &path)).cloned().collect(),
+            reason: dockerfile::built_file(source),
+            path,
+        })
+        .collect()
+}
+
 /// The service that runs the image of the application `name`.
 pub(super) fn own_service<'a>(file: &'a ComposeFile, name: &str) -> Option<&'a Service> {
     let is_own = |service: &&Service| {
@@ -111,22 +129,31 @@ fn data_directory(source: &Source<'_>, mount: &MountEntry<'_>) -> Option<String>
     }
 
     let from = mount.source.as_str();
-    let to = mount.target.as_str();
     let local = mount.layer.path(from).unwrap_or_default();
-    let prefix = format!("{local}/");
-    let is_project_file =
-        |path: &String| path.strip_prefix(&prefix).is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name));
-    // The few tracked files of an ignored directory are its first contents, such as an empty database.
-    let is_seeded = source.ignores_directory(&local);
-    let has_code = !is_seeded && source.paths.iter().any(is_project_file);
-
     let project_or_system = pattern!(r"^(\.{1,2}/?|/)$|^/(etc|dev|proc|sys|run|var/run)/");
-    let not_for_data = pattern!(
-        r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]"
-    );
-    if project_or_system.is_match(from) || not_for_data.is_match(to) || is_disposable(to) || has_code {
+    if project_or_system.is_match(from) || has_project_files(source, &local) {
         return None;
     }
 
-    absolute_path(to).filter(|path| Some(path) != dockerfile::working_directory(source).as_ref())
+    absolute_path(&mount.target).filter(|path| may_have_data(source, path))
+}
+
+/// True if a directory of the project has other files than placeholders.
+fn has_project_files(source: &Source<'_>, directory: &str) -> bool {
+    let prefix = format!("{directory}/");
+    let is_project_file =
+        |path: &String| path.strip_prefix(&prefix).is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name));
+
+    // The few tracked files of an ignored directory are its first contents, such as an empty database.
+    !source.ignores_directory(directory) && source.paths.iter().any(is_project_file)
+}
+
+/// False for a path in the container that is for code, packages or logs.
+fn may_have_data(source: &Source<'_>, path: &str) -> bool {
+    let not_for_data = pattern!(
+        r"\w\.\w+$|/\.env$|node_modules|venv|static[\w-]*/?$|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]"
+    );
+    let is_working_directory = dockerfile::working_directory(source).as_deref() == Some(path);
+
+    !not_for_data.is_match(path) && !is_disposable(path) && !is_working_directory
 }

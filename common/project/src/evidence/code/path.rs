@@ -48,6 +48,11 @@ impl Code {
             .find_map(|name| Some((name, self.assignment(file, name)?)));
         let (base, mut names) = if text.contains("__file__") || text.contains("import.meta.url") {
             ("__file__", file_path())
+        } else if text.contains("app.root_path")
+            && let Some(application) = self.find(pattern!(r"\bFlask\(\s*__name__"))
+        {
+            let directory = application.file.path.rsplit_once('/').map(|(directory, _)| directory);
+            ("root_path", directory.into_iter().flat_map(|path| path.split('/')).map(str::to_owned).collect())
         } else if text.contains("__dirname") || text.contains(".root_path") {
             ("__dirname", file_path().split_last().ok_or(PathError::Unusable)?.1.to_vec())
         } else if text.contains(".instance_path") {

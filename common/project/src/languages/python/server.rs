@@ -158,7 +158,9 @@ pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
 
 /// The most likely application, and its file.
 fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
-    let script = APPLICATION_MODULES.iter().find(|file| source.has(file));
+    // Python imports the package `app` instead of `app.py`.
+    let is_hidden = |file: &str| source.has(&format!("{}/__init__.py", file.trim_end_matches(".py")));
+    let script = APPLICATION_MODULES.iter().find(|file| source.has(file) && !is_hidden(file));
     // A script with one of these signs starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
@@ -177,6 +179,8 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     if !has_own_server {
         files.extend(nested.map(String::as_str));
     }
+
+    files.retain(|file| !is_hidden(file));
 
     let packages = Dependencies::python(source);
     files.into_iter().find_map(|file| {

@@ -1,0 +1,64 @@
+//! The builds of a project's assets, if the script `build` at its top does not make them.
+
+use std::collections::BTreeSet;
+
+use common::pattern::pattern;
+use serde_json::Value;
+
+use super::{FILE, script};
+use crate::draft::Draft;
+use crate::evidence::dockerfile;
+use crate::source::Source;
+
+/// The script `build`, or else a script such as `build:css` if it is clear which.
+pub(super) fn find<'a>(source: &Source<'_>, package: &'a Value) -> Option<&'a str> {
+    if script(package, "build").is_some() {
+        return Some("build");
+    }
+
+    let candidates = candidates(package);
+    let dockerfile = dockerfile::built_text(source);
+    let mut runs = pattern!(r"(?m)^[^#\n]*\b(?:npm|yarn|pnpm|bun) (?:run )?(build[\w:-]+)").captures_iter(&dockerfile);
+    let of_dockerfile = runs.find_map(|run| candidates.iter().find(|name| **name == &run[1]));
+    let of_production = || candidates.iter().find(|name| pattern!(r"^build.(prod|production|all)$").is_match(name));
+    let sole = || candidates.first().filter(|_| candidates.len() == 1);
+
+    of_dockerfile.or_else(of_production).or_else(sole).copied()
+}
+
+/// Names the scripts among which [`find`] could not choose.
+pub(super) fn name_unused(package: &Value, draft: &mut Draft) {
+    let candidates = candidates(package);
+    if !candidates.is_empty() {
+        draft.warn(format!(
+            "{FILE} has no script `build`, so `{}` do not run: if the site needs them, add a script `build` that runs \
+             them",
+            candidates.join("`, `")
+        ));
+    }
+}
+
+/// The subdirectories with a `package.json` that the project's Dockerfile enters.
+pub(super) fn directories_of_dockerfile<'a>(source: &Source<'a>) -> BTreeSet<&'a str> {
+    let dockerfile = dockerfile::built_text(source);
+    if !pattern!(r"\b(npm|yarn|pnpm|bun)\b.* build\b").is_match(&dockerfile) {
+        return BTreeSet::new();
+    }
+
+    let entered = pattern!(r"(?m)^[^#\n]*(?:\bcd|--prefix|--cwd)[ =](?:\./)?([\w-]+(?:/[\w-]+)*)");
+    entered
+        .captures_iter(&dockerfile)
+        .filter_map(|change| source.paths.get(&format!("{}/{FILE}", &change[1])))
+        .filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'))
+        .collect()
+}
+
+fn candidates(package: &Value) -> Vec<&str> {
+    let other_purpose = pattern!(r"docs?\b|storybook|test|dev|watch|electron|mobile|android|ios\b|desktop|extension");
+    let names = package.get("scripts").and_then(Value::as_object).into_iter().flat_map(|scripts| scripts.keys());
+
+    names
+        .map(String::as_str)
+        .filter(|name| pattern!(r"^build[:-]").is_match(name) && !other_purpose.is_match(name))
+        .collect()
+}
