@@ -155,7 +155,7 @@ fn translation_keeps_the_volume_and_the_nested_build_of_its_dockerfile() {
         ("app/package.json", r#"{"scripts": {"build": "webpack"}}"#),
     ];
 
-    check(&files, &["UPLOADS: /app/disk/data", "the volume at /data becomes `disk/data`", "npm run build"]);
+    check(&files, &["UPLOADS: \"/app/disk/data\"", "the volume at /data becomes `disk/data`", "npm run build"]);
 }
 
 #[test]

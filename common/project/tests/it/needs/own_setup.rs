@@ -202,5 +202,5 @@ fn notice_about_a_missing_volume_says_that_databases_stay() {
 
     let project = detect_with(&files, &[], Approach::Dockerfile, &ExistingApplication::default()).unwrap();
 
-    assert_has(&project.notices().join("\n"), &["except for the SQLite"]);
+    assert_has(&project.notices().join("\n"), &["only the databases, keys, settings and uploads"]);
 }

@@ -246,7 +246,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
 
     let page = app.page("/repository").fixed(html! {
         h2 { "Deploy every push automatically" }
-        p { "Add a webhook to the repository for pushes" @if request.has_previews == Some(true) { " and pull requests" }
+        p { "Add a webhook to the repository for pushes" @if connected.has_previews { " and pull requests" }
             ", with the content type " code { "application/json" } ". Copy the secret now: you will not see it again." }
         dl .facts {
             dt { "URL" } dd { code data-copy { (repository.hook) } }
