@@ -168,8 +168,8 @@ fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], d
         let Some(volume) = volume else {
             if !(image_path.ends_with("media") && uploads_to_volumes(source, reason, &draft.disks)) {
                 draft.warn(format!(
-                    "{reason} may store data in `{path}`, which no volume keeps: \
-                     unless a variable moves it, it is lost at each deployment"
+                    "{reason} may store data in `{path}`, which is in no volume, and so in no backup until the \
+                     cluster finds files there: unless a variable moves it, add it with `pm keep APP PATH`"
                 ));
             }
             continue;

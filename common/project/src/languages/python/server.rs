@@ -159,8 +159,8 @@ pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
 /// The most likely application, and its file.
 fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     // Python imports the package `app` instead of `app.py`.
-    let is_hidden = |file: &str| source.has(&format!("{}/__init__.py", file.trim_end_matches(".py")));
-    let script = APPLICATION_MODULES.iter().find(|file| source.has(file) && !is_hidden(file));
+    let package_of = |file: &str| source.paths.get(&format!("{}/__init__.py", file.trim_end_matches(".py")));
+    let script = APPLICATION_MODULES.iter().find(|file| source.has(file) && package_of(file).is_none());
     // A script with one of these signs starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
@@ -180,7 +180,9 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
         files.extend(nested.map(String::as_str));
     }
 
-    files.retain(|file| !is_hidden(file));
+    for file in files.iter_mut().filter(|file| source.has(file)) {
+        *file = package_of(file).map_or(*file, String::as_str);
+    }
 
     let packages = Dependencies::python(source);
     files.into_iter().find_map(|file| {

@@ -223,7 +223,7 @@ fn path_outside_of_the_declared_volumes_gets_a_warning() {
     let dockerfile = format!("{}VOLUME /srv/notes/data\n", DOCKERFILE.1);
     let with = |code| [("Dockerfile", dockerfile.as_str()), PACKAGE, ("main.js", code)];
 
-    check_new(&with("new sqlite.Database('notes.db')"), &["as an image", "`notes.db`, which no volume keeps"]);
+    check_new(&with("new sqlite.Database('notes.db')"), &["as an image", "`notes.db`, which is in no volume"]);
     check_new(&with("new sqlite.Database('data/notes.db')"), &["as an image", "!no volume keeps"]);
 }
 

@@ -119,6 +119,7 @@ fn package_hides_the_module_of_the_same_name_and_is_the_root_path() {
         ("requirements.txt", "flask\n"),
         ("app.py", "from app import create_app\napp = create_app()\napp.run()\n"),
         ("app/__init__.py", "from flask import Flask\ndef create_app():\n    return Flask(__name__)\n"),
+        ("bridge/wsgi.py", FLASK),
         ("app/routes/admin.py", "upload_folder = os.path.join(current_app.root_path, 'uploads')\n"),
     ];
 
