@@ -16,6 +16,7 @@ pub(crate) mod nudges;
 pub(crate) mod one_off;
 pub mod plan;
 pub mod sandbox_planner;
+pub(crate) mod sessions;
 pub(crate) mod shared_directories;
 pub(crate) mod snapshot;
 pub(crate) mod sync;

@@ -40,7 +40,7 @@ use crate::instances::sandbox_planner::{NodeProbe, SandboxPlanner};
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::instances::sync::MainLoop;
 use crate::instances::usage::UsageMonitor;
-use crate::instances::{adopt, keep, memory, network, nudges};
+use crate::instances::{adopt, keep, memory, network, nudges, sessions};
 use crate::machine::clock::Clock;
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::ports::Ports;
@@ -337,6 +337,7 @@ impl Tasks {
             boxed(memory::guard(self.executor.clone())),
             boxed(disk_guard.run()),
             boxed(keep::retained::enforce_limits(directories(), stop())),
+            boxed(sessions::enforce_limits(directories(), stop())),
             boxed(instance_logs::enforce_limits(directories(), assignments(), stop())),
             boxed(network::follow(directories(), assignments(), stop())),
             boxed(nudges::watch_servers(directories(), assignments(), stop())),

@@ -50,6 +50,7 @@ features! {
         DeletedSchedules: "remembering the schedules of a deleted application",
         NumberedRollbacks: "rollbacks that name their release",
         ChannelsLeaveWithUsers: "removing the channels of a removed user",
+        BuildsWhilePublishing: "workers that keep running while published code is built",
         OnePlan: "one plan for all applications",
     ],
 }

@@ -142,7 +142,12 @@ impl Directories {
 
     /// The sessions of the application's PHP sites, with a directory for each instance type.
     pub(crate) fn sessions(&self, application: ApplicationId) -> PathBuf {
-        self.root.join("sessions").join(application.to_string())
+        self.all_sessions().join(application.to_string())
+    }
+
+    /// The sessions of all applications.
+    pub(crate) fn all_sessions(&self) -> PathBuf {
+        self.root.join("sessions")
     }
 
     /// The cache of the application's builds.

@@ -32,6 +32,7 @@ pub(crate) fn describe_expiry(state: &State, application: &Application) -> Optio
     let argument = state.application_argument(application.id);
     Some(format!(
         "it will be deleted at {time}, because its workspace lets applications expire: \
-         `pm restart {argument}` renews it, and `pm app publish {argument} --to WORKSPACE` takes it to another one"
+         `pm restart {argument}` renews it, and `pm app publish {argument} --to WORKSPACE --with-data` takes it \
+         to another one"
     ))
 }

@@ -9,8 +9,9 @@
 
 use common::api::backups::BackupReason;
 use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ServiceName};
+use common::id::{ApplicationId, JobId, ServiceName};
 use common::job::StepName;
+use common::protocol::Feature;
 
 use crate::definition::{invalid, operations, previews, stopping};
 use crate::instances::desired::{has_no_process, is_silent};
@@ -98,6 +99,12 @@ pub fn backup_for(state: &State, id: ApplicationId, service: &ServiceName, reaso
     Some(matching.max_by_key(|backup| backup.at)?.number)
 }
 
+/// True if a job has yet to finish building its release.
+pub(crate) fn awaits_build(state: &State, job: JobId) -> bool {
+    let Some(record) = state.jobs.get(&job) else { return false };
+    record.job.steps.iter().any(|step| step.name == StepName::Prepare && step.ended.is_none())
+}
+
 /// Adds the copy of data to the deployment that has just begun. Workers and crons wait for the data.
 pub(super) fn begin_transfer(
     change: &mut Transition<'_>,
@@ -117,10 +124,15 @@ pub(super) fn begin_transfer(
         DataSource::Previewed(_) => Stopped::Unscrubbed,
         DataSource::FinalBackups => Stopped::All,
     };
+    let keeps_working = stopped_meanwhile == Stopped::Background
+        && stopped_before.is_none()
+        && application.current.is_some()
+        && change.state.supports(Feature::BuildsWhilePublishing)
+        && awaits_build(change.state, job);
     let transfer = DataTransfer {
         job,
         source,
-        stage: TransferStage::Deploying,
+        stage: if keeps_working { TransferStage::Building } else { TransferStage::Deploying },
         services: Vec::new(),
         on_success: application.stopped,
         on_failure: if application.current.is_some() {
@@ -139,7 +151,9 @@ pub(super) fn begin_transfer(
         previews::record_followed(change, id, operations::previewed(definition_of(change.state, original)));
     }
     change.state.transfers.insert(id, transfer);
-    stopping::set_stopped(change, id, Some(stopped_meanwhile));
+    if !keeps_working {
+        stopping::set_stopped(change, id, Some(stopped_meanwhile));
+    }
 
     if let Some(record) = change.job(job) {
         // Migrations are only needed by instances that start before the data is there.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::api::documents::DomainDocument;
 use common::id::{HostPattern, InstanceTypeName};
+use common::protocol::Feature;
 use common::rules::Maintenance;
 use common::settings::{Settings, VALUE_MAX_BYTES, VariableName};
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
@@ -227,7 +228,10 @@ pub(super) fn write_definition(
     for (channel, _) in removed.collect::<Vec<_>>() {
         change.state.notifications.channels.remove(&channel);
     }
+
+    // These channels are copies. They must not be removed with the user who publishes or undeletes the application.
+    let added_by = if change.state.supports(Feature::ChannelsLeaveWithUsers) { None } else { change.author.clone() };
     for channel in wanted.channels.iter().filter(|channel| !before.channels.contains(channel)) {
-        insert_channel(change, Subscription { scope: Scope::Application(id), ..channel.clone() });
+        insert_channel(change, Subscription { scope: Scope::Application(id), ..channel.clone() }, added_by.clone());
     }
 }

@@ -26,7 +26,15 @@ use crate::transition::Transition;
 /// Advances all transfers as far as the state allows.
 pub(crate) fn advance_transfers(change: &mut Transition<'_>) {
     for (id, mut transfer) in change.state.transfers.clone() {
-        let result = match change.state.jobs.get(&transfer.job).and_then(JobRecord::step) {
+        let step = change.state.jobs.get(&transfer.job).and_then(JobRecord::step);
+        let is_built = step.is_some() && !transfer::awaits_build(change.state, transfer.job);
+        if transfer.stage == TransferStage::Building && is_built {
+            transfer.stage = TransferStage::Deploying;
+            change.state.transfers.insert(id, transfer.clone());
+            stopping::set_stopped(change, id, Some(Stopped::Background));
+        }
+
+        let result = match step {
             Some(StepName::Restore) => {
                 copy_data(change, id, &mut transfer).and_then(|()| complete_transfer(change, id, &transfer))
             }
@@ -84,7 +92,7 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
                 OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(change)?;
                 TransferStage::BackingUp
             }
-            TransferStage::Deploying | TransferStage::Waiting | TransferStage::BackingUp => {
+            TransferStage::Building | TransferStage::Deploying | TransferStage::Waiting | TransferStage::BackingUp => {
                 if from != id {
                     transfer::check_order_ended(change.state, from, &service)?;
                 }
@@ -168,7 +176,7 @@ fn fail_transfer(change: &mut Transition<'_>, id: ApplicationId, transfer: &Data
 
     stopping::set_stopped(change, id, transfer.on_failure);
     if let DataSource::Published(original) = transfer.source
-        && transfer.stage != TransferStage::Deploying
+        && !matches!(transfer.stage, TransferStage::Building | TransferStage::Deploying)
     {
         stopping::set_stopped(change, original, transfer.source_before);
     }

@@ -48,7 +48,8 @@ impl LogCommand for AddChannel {
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
 
-        insert_channel(change, self.0.clone());
+        let author = change.author.clone();
+        insert_channel(change, self.0.clone(), author);
         Ok(Outcome::Done)
     }
 }
@@ -129,15 +130,9 @@ pub fn concerns(state: &State, subscription: &Subscription, scope: Scope) -> boo
     scopes::covers(state, subscription.scope, scope) && subscription.user.as_ref().is_none_or(may_see)
 }
 
-pub(crate) fn insert_channel(change: &mut Transition<'_>, subscription: Subscription) {
-    let channel = Channel {
-        subscription,
-        created: change.now(),
-        added_by: change.author.clone(),
-        outbox: VecDeque::new(),
-        dropped: 0,
-        failure: None,
-    };
+pub(crate) fn insert_channel(change: &mut Transition<'_>, subscription: Subscription, added_by: Option<String>) {
+    let channel =
+        Channel { subscription, created: change.now(), added_by, outbox: VecDeque::new(), dropped: 0, failure: None };
 
     let live_channels: Vec<ChannelId> = change.state.channels().map(|(id, _)| id).collect();
     let notifications = &mut change.state.notifications;

@@ -235,6 +235,8 @@ pub struct DataTransfer {
 /// The stages of a transfer. The last three repeat for each service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStage {
+    /// The published code is being built again. The workers and crons of the target are still running.
+    Building,
     /// The release is not current yet.
     Deploying,
     /// The transfer waits until the source can be backed up.

@@ -227,8 +227,8 @@ pub(crate) fn check_domains_allowed(state: &State, application: &Application) ->
         && workspace.policy.forbids_domains
     {
         let reason = format!(
-            "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE` takes the application \
-             to another one",
+            "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE --with-data` takes the \
+             application to another one",
             workspace.stub,
             state.application_argument(application.id)
         );

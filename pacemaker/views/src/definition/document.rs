@@ -190,6 +190,11 @@ fn check_document(definition: &Definition, document: &ApplicationDocument) -> Re
              it. To return to earlier code, use `pm rollback`",
         ));
     }
+    if definition.code.is_none() && !document.quantities.is_empty() {
+        return Err(invalid(
+            "it has no release to scale yet. Apply the file without `quantities`, deploy, and then apply all of it",
+        ));
+    }
     if document.stopped > Some(Stopped::Background) {
         return Err(invalid("`stopped` is either `all` or `background`"));
     }

@@ -223,6 +223,8 @@ impl LogCommand for RecordClusterDownload {
 pub(crate) fn record_cluster_restore(state: &mut State, first_node: NodeId, now: Timestamp) {
     state.cluster_backups.restore = Some(ClusterRestore { at: now, first_node });
     state.cluster_backups.order = None;
+    // The original may have undeleted their applications since the backup. An undelete still finds such a bucket.
+    state.retained_buckets.clear();
     if state.follows(ReplayRule::CompleteClusterBackups) && state.cluster_backups.every.is_some() {
         state.cluster_backups.paused_until = Some(now.after(INTERVAL_MIN));
     }

@@ -85,6 +85,16 @@ fn file_that_names_earlier_code_is_refused() {
 }
 
 #[test]
+fn quantities_are_refused_for_an_application_without_code() {
+    let quantities = [("web".parse().unwrap(), 4)].into();
+    let document = ApplicationDocument { quantities, ..ApplicationDocument::default() };
+
+    let refusal = document::applied(Definition::default(), document, Unmentioned::Keep).unwrap_err();
+
+    assert!(refusal.message.contains("no release to scale"), "{refusal}");
+}
+
+#[test]
 fn variables_of_a_service_stay_unless_the_file_is_pruned() {
     let mut service = outside_service(0);
     let without_variable = Definition { services: vec![service.clone()], ..Definition::default() };

@@ -4,8 +4,8 @@ use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_views::deployment::CodeSource;
 use pacemaker_views::releases::source;
 
-use super::{DEFAULT, LIVE, application, deploy, manifest, requests, run, world_with};
-use crate::world::World;
+use super::{DEFAULT, LIVE, application, begin, deploy, manifest, requests, run, world_with};
+use crate::world::{Behaviour, World};
 
 /// The ways to take the application from `DEFAULT` to `LIVE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,4 +98,18 @@ fn value_from_the_time_of_the_build_counts_although_it_was_changed_since() {
 
         assert!(!publishes_same_package(&mut world, publication), "{publication:?}");
     }
+}
+
+#[test]
+fn workers_of_the_target_keep_running_until_the_code_is_built() {
+    let mut world = world_built_with(plain("staging"));
+    set_url(&mut world, LIVE, plain("live"));
+    deploy(&mut world, LIVE, &with_build());
+    let command = requests::publish(&world, DEFAULT, LIVE).unwrap();
+
+    begin(&mut world, &command, Behaviour::Good);
+
+    assert_eq!(application(&world, LIVE).stopped, None);
+    world.eventually("the workers stop for the copy", 60_000, |world| application(world, LIVE).stopped.is_some());
+    assert!(application(&world, LIVE).newest_version().unwrap().package.is_some());
 }

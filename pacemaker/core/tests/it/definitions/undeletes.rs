@@ -6,6 +6,7 @@ use common::api::comparison::Difference;
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::job::JobState;
 use common::manifest::service::BUCKET;
+use common::node::Role;
 use common::time::Span;
 use pacemaker_core::command::{
     AbortJob, ChangeOffer, Command, Define, DeleteApplication, ExpireFinalBackups, ForgetBucket, RejectionCode,
@@ -16,6 +17,7 @@ use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::DataSource;
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::records::settings::{Sealed, Value};
+use pacemaker_core::recovery;
 use pacemaker_views::data::backups::has_expired_final_backups;
 use pacemaker_views::definition::{compile, deleted};
 use pacemaker_views::services::passwords;
@@ -23,6 +25,7 @@ use pacemaker_views::services::passwords;
 use super::{
     DEFAULT, application, begin, definition, deploy, finish, hello, manifest, requests, run, serve_until, stub,
 };
+use crate::generators::node;
 use crate::world::{Behaviour, World};
 
 const WEEK: Span = Span::seconds(7 * 24 * 60 * 60);
@@ -107,6 +110,18 @@ fn bucket_outlives_a_deletion_and_returns_without_a_warning() {
 
     assert!(world.state.retained_buckets().is_empty());
     assert!(!comparison.iter().any(|difference| difference.text.contains("has no backup")), "{comparison:#?}");
+}
+
+#[test]
+fn restored_cluster_never_deletes_a_bucket_that_its_original_may_have_undeleted() {
+    let mut world = world_with_bucket();
+    delete(&mut world);
+
+    let context = world.next_context();
+
+    recovery::add_restored_node(&mut world.state, &node(99, &[Role::Heart]), context).unwrap();
+
+    assert!(world.state.retained_buckets().is_empty());
 }
 
 #[test]
