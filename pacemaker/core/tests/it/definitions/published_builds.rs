@@ -111,5 +111,5 @@ fn workers_of_the_target_keep_running_until_the_code_is_built() {
 
     assert_eq!(application(&world, LIVE).stopped, None);
     world.eventually("the workers stop for the copy", 60_000, |world| application(world, LIVE).stopped.is_some());
-    assert!(application(&world, LIVE).newest_version().unwrap().package.is_some());
+    assert!(application(&world, LIVE).versions.values().next_back().unwrap().package.is_some());
 }
