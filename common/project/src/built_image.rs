@@ -19,6 +19,9 @@ use crate::needs::keep::is_database;
 use crate::platforms::{app_json, declarations};
 use crate::source::{Approach, Source};
 
+/// The directory in which most images store their data.
+const USUAL_DIRECTORY: &str = "/data";
+
 /// The draft for the `Dockerfile` of a project, with what its other files declare and what its code needs.
 /// `kept_paths` has the paths that a translation would keep, each with its reason.
 pub(crate) fn draft(name: &str, source: &Source<'_>, kept_paths: &[(KeptPath, String)]) -> Draft {
@@ -61,6 +64,7 @@ fn declared_draft(name: &str, source: &Source<'_>) -> Draft {
         compose::add_volumes(source, &mut draft);
     }
     add_database_directories(source, &file, &mut draft);
+    add_usual_directory(source, &file, &mut draft);
 
     draft
 }
@@ -133,6 +137,20 @@ fn add_database_directories(source: &Source<'_>, file: &str, draft: &mut Draft) 
             draft.explain(file, format!("the application stores data in `{directory}`"));
             draft.disks.push(directory);
         }
+    }
+}
+
+/// Adds `/data` if the image's variables point there, and its code is elsewhere.
+fn add_usual_directory(source: &Source<'_>, file: &str, draft: &mut Draft) {
+    let is_used = dockerfile::environment(source).iter().any(|value| compose::is_below(value, USUAL_DIRECTORY));
+    let has_code = dockerfile::working_directory(source).is_some_and(|path| compose::is_below(&path, USUAL_DIRECTORY));
+    let mut kept_paths = source.existing.kept.iter().flatten().map(KeptPath::path);
+    let is_partly_kept = draft.disks.iter().any(|disk| compose::is_below(disk, USUAL_DIRECTORY))
+        || kept_paths.any(|path| path.starts_with(USUAL_DIRECTORY) && path != Path::new(USUAL_DIRECTORY));
+
+    if is_used && !has_code && !is_partly_kept {
+        draft.guess(file, &format!("the application stores data in `{USUAL_DIRECTORY}`"));
+        draft.disks.push(USUAL_DIRECTORY.to_owned());
     }
 }
 

@@ -322,7 +322,12 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
     let declared = std::mem::take(&mut draft.declared_build);
     add_own_build(source, draft, &package, &[], &manager);
     if build != "build" && script(&package, "heroku-postbuild").is_none() {
-        draft.prepare(manager.command(&format!("run {}", quoted(build))), FILE);
+        let global_tools = asset_build::global_tools(source, script(&package, build).unwrap_or_default());
+        let command = manager.command(&format!("run {}", quoted(build)));
+        match global_tools.as_slice() {
+            [] => draft.prepare(command, FILE),
+            tools => draft.prepare(format!("npx --yes -p {} -- {command}", tools.join(" -p ")), FILE),
+        }
     }
     draft.declared_build = declared;
 }

@@ -7,6 +7,7 @@ mod uploads;
 
 use common::launch::quoted;
 use common::pattern::{capture, pattern};
+use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::Survey;
@@ -109,21 +110,29 @@ impl Settings {
 
     /// The value of a setting, in the most specific file that has one.
     fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
-        let assignments = pattern!(r"(?m)^[ \t]*([A-Z_]+) *= *");
         let assignment = self
             .files
             .0
             .iter()
-            .find_map(|file| file.matches(assignments).filter(|assignment| assignment.group(1) == name).last())?;
+            .find_map(|file| file.matches(assignments()).filter(|assignment| assignment.group(1) == name).last())?;
         let value = expression(assignment.after(), &['\n']);
         Some((assignment, value))
     }
 
     /// The path of the URL in a setting, if the URL is on this site.
     fn prefix(&self, name: &str) -> Option<String> {
-        let path =
-            capture(pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#), self.value(name)?.1)?;
-        Some(format!("/{path}"))
+        let (assignment, value) = self.value(name)?;
+        if let Some(path) = local_path(value) {
+            return Some(path);
+        }
+        if assignment.is_unconditional() {
+            return None;
+        }
+
+        // An option such as S3 replaces the URL that applies by default.
+        let is_default = |other: &Match<'_>| other.group(1) == name && other.is_unconditional();
+        let default = assignment.file.matches(assignments()).filter(is_default).last()?;
+        local_path(expression(default.after(), &['\n']))
     }
 
     fn has_static_files(&self) -> bool {
@@ -380,4 +389,15 @@ fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
         files.push(file);
     }
     Code(files)
+}
+
+/// The pattern for the start of a setting, whose name is its first group.
+fn assignments() -> &'static Regex {
+    pattern!(r"(?m)^[ \t]*([A-Z_]+) *= *")
+}
+
+/// The path in the value of a setting such as `STATIC_URL`, if it is on this site.
+fn local_path(value: &str) -> Option<String> {
+    let path = capture(pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#), value)?;
+    Some(format!("/{path}"))
 }

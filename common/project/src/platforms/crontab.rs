@@ -47,7 +47,7 @@ pub(crate) fn name_unused(source: &Source<'_>, draft: &mut Draft) {
         return draft.explain(&dockerfile::built_file(source), "the image probably runs its own cron jobs".to_owned());
     }
 
-    let names = pattern!(r"^([\w-]+/){0,2}([\w-]*cron(tab|jobs)(\.txt)?|[\w-]+\.cron(tab)?)$");
+    let names = pattern!(r"^([\w-]+/){0,4}([\w-]*cron(tab|jobs)(\.txt)?|[\w-]+\.cron(tab)?)$");
     let is_job = |line: &str| split(line.trim(), 5).is_some_and(|(runspec, _)| Schedule::parse(&runspec).is_ok());
     let has_jobs = |file: &&String| source.text(file).is_some_and(|text| text.lines().any(is_job));
     if let Some(file) = source.find(|path| names.is_match(path)).find(has_jobs) {

@@ -1,4 +1,4 @@
-//! Finds the SQLite databases and keys that a process has written where they do not persist, and the kept paths that
+//! Finds the databases and keys that a process has written where they do not persist, and the kept paths that
 //! it does not use.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use rustix::fs::OFlags;
 
 use super::advice::{REPORTED_MAX, has_only_data, kept_path};
 use super::generated::is_disposable;
-use super::names::{is_one_of, strip_sidecar_suffix};
+use super::names::{is_database_marker, is_one_of, is_transient, strip_sidecar_suffix};
 use super::record::KeepRecord;
 use super::written::{ENTRIES_MAX, is_new, is_written, list_entries, start_of, written_since};
 use crate::failure::failure;
@@ -70,7 +70,9 @@ pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, Str
 
 /// The paths that would keep the databases that a running instance has created. Blocks.
 pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
-    let files = created_since(directory, start_of(directory));
+    let mut files = database_directories(directory, &searched_entries(directory));
+    files.retain(|path| is_new(directory, path));
+    files.extend(created_since(directory, start_of(directory)));
     paths_for(directory, &files)
 }
 
@@ -90,12 +92,29 @@ pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
         let is_new_key = is_new && is_key(path, metadata);
         (is_database || is_new_key).then_some(file)
     });
-    let mut paths = covering_paths(directory, &Vec::from_iter(files));
+    let mut found = database_directories(directory, &entries);
+    found.extend(files);
+    let mut paths = covering_paths(directory, &found);
 
     if !knows_release(directory) || !has_room_for(directory, &entries) {
         paths.clear();
     }
     paths
+}
+
+/// The directories of databases such as LevelDB that an instance has opened. Their records may be in files that look
+/// like logs.
+fn database_directories(directory: &WorkDirectory, entries: &[(PathBuf, Metadata)]) -> Vec<PathBuf> {
+    let start = start_of(directory);
+    let markers = entries.iter().filter(|(path, metadata)| metadata.is_file() && is_database_marker(path));
+
+    markers
+        .filter(|(path, metadata)| is_new(directory, path) || is_written(directory, path, metadata, start))
+        .filter(|(path, _)| !is_transient(path))
+        .filter_map(|(path, _)| path.parent())
+        .filter(|parent| parent.file_name().is_some())
+        .map(Path::to_owned)
+        .collect()
 }
 
 /// False without the instance's tree or the size of its package. The files of the release would then look new.

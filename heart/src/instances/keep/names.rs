@@ -68,6 +68,14 @@ const INSTALLATION_WORDS: [&str; 3] = ["install", "installed", "setup"];
 /// Directories into which an application's administrator installs code.
 const ADD_ON_DIRECTORIES: [&str; 5] = ["addons", "extensions", "modules", "plugins", "themes"];
 
+/// Files that mark the directory of PostgreSQL, MySQL, MongoDB or LevelDB.
+const DATABASE_MARKERS: [&str; 4] = ["PG_VERSION", "ibdata1", "WiredTiger", "CURRENT"];
+
+/// True for a file whose whole directory is a database.
+pub(super) fn is_database_marker(file: &Path) -> bool {
+    DATABASE_MARKERS.iter().any(|name| file.ends_with(name))
+}
+
 /// True for the name of a SQLite database, or of its journal.
 pub(super) fn is_database(file: &Path) -> bool {
     let database = strip_sidecar_suffix(file);

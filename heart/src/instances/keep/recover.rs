@@ -19,7 +19,7 @@ use logs::StoredLog;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
-use super::names::{is_one_of, strip_sidecar_suffix};
+use super::names::{is_database_marker, strip_sidecar_suffix};
 use super::record::KeepRecord;
 use super::retained::{RECOVERY_COUNT, RetainedInstance};
 use super::written::changes;
@@ -27,9 +27,6 @@ use crate::machine::directories::{Directories, WorkDirectory};
 use crate::process::shim::{ExitRecord, ProcessRecord};
 use crate::records;
 use crate::sandbox::{descriptor_path, open_below};
-
-/// Files that mark the directory of PostgreSQL, MySQL, MongoDB or LevelDB. A mix of two such directories is corrupt.
-const DATABASE_MARKERS: [&str; 4] = ["PG_VERSION", "ibdata1", "WiredTiger", "CURRENT"];
 
 /// An instance on this node, which may have been removed.
 #[derive(Clone, Debug)]
@@ -156,10 +153,10 @@ impl Recovery {
         for (writer, entries) in changes_by_writer {
             let databases: Vec<&Path> = entries
                 .iter()
-                .filter(|(entry, metadata)| metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS))
+                .filter(|(entry, metadata)| metadata.is_file() && is_database_marker(entry))
                 .filter_map(|(entry, _)| entry.parent())
                 .collect();
-            // The files of a database stay together.
+            // The files of a database stay together, because a mix of two such directories is corrupt.
             let unit_of = |entry: &Path| match databases.iter().find(|database| entry.starts_with(database)) {
                 Some(database) => database.to_path_buf(),
                 None => strip_sidecar_suffix(entry),

@@ -46,6 +46,20 @@ fn compiled_templates_are_not_advised() {
     assert_eq!(advice(&directory), ["uploads"]);
 }
 
+#[test]
+fn directory_of_a_leveldb_is_kept_whole_unless_it_is_a_cache() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [
+        ("dbs/users/CURRENT", "MANIFEST-000002\n"),
+        ("dbs/users/000003.log", "records"),
+        ("page-cache/CURRENT", "MANIFEST-000002\n"),
+    ];
+    let directory = instance(root.path(), &[("index.js", "x")], &written);
+
+    assert_eq!(describe(&data_paths(&directory)), "`dbs`");
+    assert_eq!(new_databases(&directory), ["dbs"]);
+}
+
 /// D1
 #[test]
 fn databases_and_keys_are_data_but_caches_and_pictures_are_not() {

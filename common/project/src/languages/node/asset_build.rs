@@ -53,6 +53,19 @@ pub(super) fn directories_of_dockerfile<'a>(source: &Source<'a>) -> BTreeSet<&'a
         .collect()
 }
 
+/// The packages that the project's Dockerfile installs globally, and that a command runs.
+pub(super) fn global_tools(source: &Source<'_>, command: &str) -> Vec<String> {
+    let dockerfile = dockerfile::built_text(source);
+    let installations = pattern!(r"\bnpm (?:i|install) (?:-g|--global)((?: +[a-z][\w.-]*(?:@[\w.]+)?)+)");
+    let is_run = |package: &&str| command.split(' ').any(|word| package.split('@').next() == Some(word));
+
+    installations
+        .captures_iter(&dockerfile)
+        .flat_map(|installation| installation[1].split(' ').filter(is_run).map(str::to_owned).collect::<Vec<_>>())
+        .filter(|package| !package.is_empty())
+        .collect()
+}
+
 fn candidates(package: &Value) -> Vec<&str> {
     let other_purpose = pattern!(r"docs?\b|storybook|test|dev|watch|electron|mobile|android|ios\b|desktop|extension");
     let names = package.get("scripts").and_then(Value::as_object).into_iter().flat_map(|scripts| scripts.keys());

@@ -180,3 +180,31 @@ fn computed_media_root_keeps_the_reserved_directory_and_no_name_below_it() {
 
     check(&files, &["stores data in `media`", "!image-attachments"]);
 }
+
+#[test]
+fn image_whose_variables_point_to_the_usual_directory_gets_a_volume() {
+    let image = |dockerfile| [("Dockerfile", dockerfile), ("package.json", "{}")];
+
+    check_best(&image("FROM node\nENV DB_PREFIX=/data/dbs/\nWORKDIR /app\nCMD node .\n"), &["stores data in `/data`"]);
+    check_best(&image("FROM node\nENV HOME=/data/app\nWORKDIR /data/app\nCMD node .\n"), &["!stores data"]);
+}
+
+#[test]
+fn build_of_assets_gets_the_tool_that_the_dockerfile_installs_globally() {
+    let files = [
+        ("requirements.txt", "flask\n"),
+        ("app.py", FLASK),
+        ("package.json", r#"{"scripts": {"build:css": "sass a.scss a.css"}}"#),
+        ("Dockerfile", "FROM node AS assets\nRUN npm install -g sass pm2 && npm run build:css\nFROM python\n"),
+    ];
+
+    check(&files, &["npx --yes -p sass -- npm run build:css"]);
+}
+
+#[test]
+fn optional_bucket_does_not_hide_the_default_url_of_static_files() {
+    let settings = "INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL = '/assets/'\n\
+                    if USE_S3:\n    STATIC_URL = f'https://{BUCKET}/'\n";
+
+    check(&django("django\n", settings), &["are served at /assets"]);
+}
