@@ -56,6 +56,8 @@ pub(super) fn uses_own_path(root: &Path, file: &Path) -> bool {
 fn asks_for_own_path(code: &str) -> bool {
     // WordPress defines this constant before it reads `wp-config.php`, so the file's own definition never runs.
     let code = pattern!(r"define\(\s*'ABSPATH',[^;]*;").replace_all(code, "");
+    // A kept file has the same name as its link.
+    let code = pattern!(r"(?i)\bbasename\s*\(\s*__file__\s*[,)]").replace_all(&code, "");
     pattern!(r"(?i)__dir__|__file__|__dirname|import\.meta").is_match(&code)
 }
 
@@ -69,6 +71,13 @@ mod tests {
 
         assert!(!asks_for_own_path(wordpress));
         assert!(asks_for_own_path(&format!("{wordpress} require __DIR__ . '/salts.php';")));
+    }
+
+    #[test]
+    fn code_that_only_asks_for_its_name_does_not_ask_for_its_path() {
+        assert!(!asks_for_own_path("if (basename($script) == basename( __FILE__ )) die();"));
+        assert!(asks_for_own_path("$site = basename(dirname(__FILE__));"));
+        assert!(asks_for_own_path("$site = basename(__DIR__);"));
     }
 
     #[test]
