@@ -15,6 +15,7 @@ mod dockerfile;
 mod file_locks;
 mod files;
 mod images;
+mod keys;
 mod output;
 mod packing;
 mod pull;
@@ -118,12 +119,15 @@ impl Shared {
 
         let (assigned, _toolchains) = &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;
         self.install_packages(assigned, directory, cancelled).await?;
+        let built_keys = self.restore_keys(assigned, directory).await?;
         let mut log_length = self.run_commands(assigned, directory, cancelled).await.map_err(|mut failure| {
             if let Some(reason) = diagnosis::reason(&failure.output_tail) {
                 failure.message = format!("{}: {reason}", failure.message);
             }
+            keys::add_restored(&mut failure, &built_keys);
             failure
         })?;
+        self.save_keys(assigned, built_keys, log_length).await?;
         if !assigned.images.is_empty() {
             log_length = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
         }

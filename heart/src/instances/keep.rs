@@ -11,9 +11,10 @@
 //! and fills the new volumes of images. `versions` compares the files of instances and of releases.
 //!
 //! `written` lists the files that are not kept, and `advice` chooses the paths that would keep them. `databases` and
-//! `user_data` find the files among them that a job keeps.
+//! `user_data` find the files among them that a job keeps. `built_keys` hands keys from one build to the next.
 
 mod advice;
+mod built_keys;
 mod contents;
 mod databases;
 mod first_start;
@@ -40,6 +41,7 @@ use parking_lot::Mutex;
 use crate::failure::failure;
 
 pub(crate) use advice::unkept_files;
+pub(crate) use built_keys::BuiltKeys;
 pub(crate) use databases::{
     check_no_lost_database, check_no_new_database, data_paths, has_file_without_extension, misplaced_paths,
     new_databases,

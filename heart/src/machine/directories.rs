@@ -181,6 +181,11 @@ impl Directories {
         self.root.join("packed").join(application.to_string())
     }
 
+    /// The keys that the application's builds have created. Unlike its cache, they are never deleted for space.
+    pub(crate) fn built_keys(&self, application: ApplicationId) -> PathBuf {
+        self.root.join("built-keys").join(application.to_string())
+    }
+
     /// The current peers of instances with their own network.
     pub(crate) fn peers(&self) -> PathBuf {
         self.root.join("peers")

@@ -92,6 +92,7 @@ impl Executor {
         for &application in deleted {
             let own_paths = [
                 directories.known_parts(application),
+                directories.built_keys(application),
                 directories.data(application),
                 directories.air_gap_record(application),
                 directories.sessions(application),

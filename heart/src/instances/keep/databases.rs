@@ -176,7 +176,7 @@ fn is_temporary(path: &Path) -> bool {
     path.iter().any(|name| name == "tmp" || name == "temp")
 }
 
-fn is_key(path: &Path, metadata: &Metadata) -> bool {
+pub(super) fn is_key(path: &Path, metadata: &Metadata) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_key_word = |word: &str| is_one_of(Some(word.trim_end_matches('s').as_ref()), &KEY_WORDS);
     let has_key_name = name.split(['.', '_', '-']).any(is_key_word) || name.to_ascii_lowercase().contains("secretkey");
