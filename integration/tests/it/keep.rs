@@ -162,6 +162,9 @@ async fn backup_warns_about_written_files_until_they_are_kept() -> Result<()> {
     })
     .await?;
 
+    let run = dev.pm(&["run", "notes", "--", "true"]).await?.success()?.stderr;
+    assert!(run.contains("do not see these files") && run.contains(advice), "{run}");
+
     for choice in ["kept", "--all"] {
         let warning = dev.pm(&["service", "backup", "notes", choice]).await?.success()?.stderr;
         assert!(warning.contains("No backup contains these files") && warning.contains(advice), "{warning}");

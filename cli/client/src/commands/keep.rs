@@ -148,6 +148,16 @@ pub(crate) fn warn_that_backups_lack_files(connection: &Connection, view: &Appli
     }
 }
 
+/// Warns if the application has written files that a command in a new instance does not see, because they are not kept.
+pub(crate) fn warn_that_commands_lack_files(connection: &Connection, view: &ApplicationView) {
+    if let Some(UnkeptFiles { application, list, command }) = describe_unkept_files(view, None) {
+        connection.warn(format!(
+            "`{application}` has written {list}. One-off commands and the commands of crons run in a new instance, so \
+             they do not see these files until you keep them with `{command}`"
+        ));
+    }
+}
+
 /// The unkept files of each application on a node.
 pub(crate) async fn unkept_files_on_node(
     connection: &Connection,

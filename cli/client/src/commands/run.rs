@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::job::finish;
+use super::keep::warn_that_commands_lack_files;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::data;
@@ -79,6 +80,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     if matches!(&command[..], [line] if line.contains(' ')) {
         connection.inform("notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`");
     }
+    warn_that_commands_lack_files(connection, &application);
 
     if arguments.detach {
         let request =

@@ -6,6 +6,7 @@ use common::api::crons::{ADD, NewCron, REMOVE};
 use common::id::{ApplicationName, InstanceTypeName};
 
 use super::CronTarget;
+use crate::commands::keep::warn_that_commands_lack_files;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::suggestion::application_argument;
@@ -53,6 +54,9 @@ pub(super) async fn add(connection: &Connection, arguments: &AddArguments) -> Co
     };
     let action = format!("add cron `{name}` to `{application}`");
     connection.change(&ADD, view.id, &request, &action).await?;
+    if request.command.is_some() {
+        warn_that_commands_lack_files(connection, &view);
+    }
 
     let result = serde_json::json!({ "cron": name, "added": true });
     connection.print(&result, |_| {

@@ -12,6 +12,7 @@ use host::printable;
 use tokio::time::Instant;
 
 use super::{CronTarget, read_log, suggest_list};
+use crate::commands::keep::warn_that_commands_lack_files;
 use crate::connection::follow::INTERRUPTED_EXIT_CODE;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
@@ -50,6 +51,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
         .map_err(connection.failed(action.clone()))
         .map_err(|error| suggest_list(error, &application))
         .map_err(|error| add_hint(error, arguments, &application_argument))?;
+    warn_that_commands_lack_files(connection, &application);
     if arguments.detach {
         return connection.print(&started, |started| {
             format!(
