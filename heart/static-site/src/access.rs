@@ -49,25 +49,21 @@ impl Access {
         }
 
         let is_file = |path: &str| root.kind(path).map(|kind| kind == PathKind::File);
-        let outcome = |files: &[(&str, Rc<Htaccess>)], path| {
-            let rewrites = files.iter().map(|(directory, rules)| (*directory, &rules.rewrites));
-            let request = Request { visitor, path, is_file: &is_file };
-            let mut refused_paths = files.iter().flat_map(|(_, rules)| &rules.refused);
-            if refused_paths.any(|pattern| pattern.is_match(&format!("/{path}")).unwrap_or(true)) {
-                RewriteOutcome::Refused
-            } else {
-                rewrite::evaluate(rewrites, &request)
-            }
+        let uri = visitor.path();
+        let requested = uri.trim_start_matches('/');
+        let request = Request { visitor, uri: &uri, path, path_info: "", is_file: &is_file };
+        let is_served = match rewrite_outcome(&files, &request) {
+            RewriteOutcome::Served => true,
+            RewriteOutcome::Hidden => false,
+            RewriteOutcome::Refused => is_served_by_its_own_uri(&files, &request),
         };
-
-        if outcome(&files, path) != RewriteOutcome::Served {
-            return false;
+        if !is_served || requested == path {
+            return is_served;
         }
 
         // `index.php` also answers for other paths, which may have their own rules.
-        let requested = visitor.path();
-        let requested = requested.trim_start_matches('/');
-        requested == path || outcome(&self.rules_along(root, requested), requested) != RewriteOutcome::Refused
+        let files = self.rules_along(root, requested);
+        rewrite_outcome(&files, &Request { path: requested, ..request }) != RewriteOutcome::Refused
     }
 
     /// True once an `.htaccess` file has applied to any request.
@@ -118,6 +114,31 @@ impl Access {
         let rules = Rc::new(rules);
         self.cache.insert(directory.to_owned(), (version, Rc::clone(&rules)));
         Some(rules)
+    }
+}
+
+/// Evaluates the rewrite rules and the refused paths of all files that apply to a request, the outermost first.
+fn rewrite_outcome(files: &[(&str, Rc<Htaccess>)], request: &Request<'_>) -> RewriteOutcome {
+    let path = format!("/{}", request.path);
+    let mut refused_paths = files.iter().flat_map(|(_, rules)| &rules.refused);
+    if refused_paths.any(|pattern| pattern.is_match(&path).unwrap_or(true)) {
+        return RewriteOutcome::Refused;
+    }
+
+    rewrite::evaluate(files.iter().map(|(directory, rules)| (*directory, &rules.rewrites)), request)
+}
+
+/// True if the rules allow the file's own URI, such as `/index.php`. It may then also answer `/` and `/index.php/x`,
+/// unless they protect that longer path.
+fn is_served_by_its_own_uri(files: &[(&str, Rc<Htaccess>)], request: &Request<'_>) -> bool {
+    let own_uri = format!("/{}", request.path);
+    if rewrite_outcome(files, &Request { uri: &own_uri, ..*request }) != RewriteOutcome::Served {
+        return false;
+    }
+
+    match request.uri.strip_prefix(own_uri.as_str()) {
+        Some(path_info) => rewrite_outcome(files, &Request { path_info, ..*request }) == RewriteOutcome::Served,
+        None => true,
     }
 }
 

@@ -50,8 +50,12 @@ struct Pattern {
 /// The request to evaluate.
 pub(super) struct Request<'a> {
     pub(super) visitor: Visitor<'a>,
+    /// The value of `REQUEST_URI`.
+    pub(super) uri: &'a str,
     /// The path relative to the document root.
     pub(super) path: &'a str,
+    /// The rest of the URI after a script. The patterns of rules see it after the path.
+    pub(super) path_info: &'a str,
     /// Whether a path relative to the document root is a file; none if it does not exist.
     pub(super) is_file: &'a dyn Fn(&str) -> Option<bool>,
 }
@@ -106,9 +110,10 @@ impl Rewrites {
         }
 
         let relative = request.path.strip_prefix(directory).unwrap_or(request.path).trim_start_matches('/');
+        let matched = format!("{relative}{}", request.path_info);
         let mut rules = self.rules.iter();
         while let Some(rule) = rules.next() {
-            let Some(groups) = rule.pattern.find(relative) else {
+            let Some(groups) = rule.pattern.find(&matched) else {
                 continue;
             };
             if !condition::are_met(&rule.conditions, &groups, request) {

@@ -169,6 +169,18 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
 }
 
 #[test]
+fn allowed_script_also_answers_for_its_directory_and_for_longer_paths() {
+    let text = "RewriteEngine On\nRewriteCond %{REQUEST_FILENAME} -f\nRewriteCond %{REQUEST_URI} /private\n\
+                RewriteRule ^ - [F]\nRewriteCond %{REQUEST_URI} !^/(index|dav)\\.php$\nRewriteRule \\.php$ - [F]";
+
+    assert!(serves(text, "index.php", "/"));
+    assert!(serves(text, "dav.php", "/dav.php/notes"));
+    assert!(!serves(text, "dav.php", "/dav.php/private"));
+    assert!(!serves(text, "setup.php", "/setup.php/notes"));
+    assert!(!serves(text, "setup/index.php", "/setup/"));
+}
+
+#[test]
 fn files_that_rewrite_rules_protect_are_not_served() {
     let front_controller =
         "RewriteCond %{REQUEST_FILENAME} !-f\nRewriteCond %{REQUEST_FILENAME} !-d\nRewriteRule ^ index.php [L]\n";

@@ -171,7 +171,7 @@ fn variable(name: &str, request: &Request<'_>) -> String {
     let header = |name: &str| header(visitor.headers, name);
     let is_https = header("x-forwarded-proto") == "https";
     match name {
-        "REQUEST_URI" => visitor.path(),
+        "REQUEST_URI" => request.uri.to_owned(),
         // Paths start at the document root, as if it were the root of the file system.
         "REQUEST_FILENAME" | "SCRIPT_FILENAME" => format!("/{}", request.path),
         "QUERY_STRING" => visitor.uri.query().unwrap_or_default().to_owned(),
