@@ -1,6 +1,7 @@
 //! Chooses the files that a project is built from: its compose file, its `Dockerfile`, or the files of its language.
 
 mod language;
+mod rewrites;
 
 use common::application::image::Capability;
 
@@ -279,6 +280,7 @@ fn name_ignored_configs(source: &Source<'_>, draft: &mut Draft) {
     if source.has(".htaccess") {
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
+    rewrites::name_nested(source, draft);
 }
 
 /// The web process with the command that a user has set for the application, unless the source looks like the wrong

@@ -6,13 +6,11 @@ use crate::draft::Draft;
 use crate::source::Source;
 
 pub(super) fn warn(source: &Source<'_>, draft: &mut Draft) {
-    let example = pattern!(r"(?i)^(.*(?:config|settings)[^/]*?)[._-](?:example|sample|dist)((?:\.\w+)*)$");
     let ignored = source.text(".gitignore").unwrap_or_default();
     let included = source.text(".pmignore").unwrap_or_default();
 
     for path in source.paths {
-        let Some((_, [stem, extension])) = example.captures(path).map(|parts| parts.extract()) else { continue };
-        let file = format!("{stem}{extension}");
+        let Some(file) = copy_of_example(path) else { continue };
         let name = file.rsplit('/').next().unwrap_or_default();
         let names_file = |rules: &str| rules.lines().any(|rule| rule.trim().rsplit(['/', '!']).next() == Some(name));
 
@@ -23,4 +21,14 @@ pub(super) fn warn(source: &Source<'_>, draft: &mut Draft) {
             ));
         }
     }
+}
+
+/// The file that users make from an example such as `config.example.toml` or `sample-config.php`.
+fn copy_of_example(path: &str) -> Option<String> {
+    let marked_after = pattern!(r"(?i)^(.*(?:config|settings)[^/]*?)[._-](?:example|sample|dist)((?:\.\w+)*)$");
+    let marked_before = pattern!(r"(?i)^(.*)(?:example|sample|dist)[._-]?((?:config|settings)[^/]*)$");
+
+    let parts = marked_after.captures(path).or_else(|| marked_before.captures(path))?;
+    let (_, [start, end]) = parts.extract();
+    Some(format!("{start}{end}"))
 }

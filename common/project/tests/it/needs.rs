@@ -15,6 +15,7 @@ mod missed_signs;
 mod node;
 mod own_setup;
 mod packages;
+mod php_sites;
 mod platforms;
 mod production;
 mod queues;
