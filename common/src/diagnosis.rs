@@ -193,7 +193,8 @@ fn missing_table(failed: &Failed<'_>) -> Option<String> {
     let remedy = if failed.output.contains("django.db.utils") {
         "run `python manage.py makemigrations` and commit the result; code that runs on import must not query tables"
     } else {
-        "add the command that creates the tables to the `release:` line of a Procfile; \
+        "create the tables once with `pm run`, and put only migrations into the `release:` line of a Procfile, \
+         because that runs at every deployment, and a command that creates tables may erase them first; \
          if a release command should have created them, check its output and which database it uses"
     };
     Some(format!("the table `{table}` does not exist: {remedy}"))

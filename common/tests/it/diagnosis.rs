@@ -30,7 +30,7 @@ fn each_usual_failure_has_one_step() {
         ("Error: connect ECONNREFUSED 127.0.0.1:27017", "--plugin mongodb`, and let the application read"),
         ("Error: connect ECONNREFUSED 127.0.0.1:5433", "--plugin postgres`"),
         ("(2003, \"Can't connect to MySQL server on 'localhost' ([Errno 111]", "--plugin mysql`"),
-        ("error: relation \"users\" does not exist", "`users` does not exist: add the command"),
+        ("error: relation \"users\" does not exist", "`users` does not exist: create the tables once"),
         ("django.db.utils.OperationalError: no such table: shop_item", "makemigrations"),
         ("Invalid HTTP_HOST header: 'shop.example.com'", "ALLOWED_HOSTS = [\"shop.example.com\"]"),
         ("Blocked hosts: shop.example.com", "config.hosts << \"shop.example.com\""),
