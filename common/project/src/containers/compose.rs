@@ -26,6 +26,8 @@ mod sites;
 mod templates;
 mod translation;
 
+use std::collections::BTreeSet;
+
 use common::application::image::Capability;
 use common::launch::quoted;
 use common::manifest::service::POSTGRES;
@@ -121,7 +123,7 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     };
     add_images(source, &file, draft);
 
-    let uses_volumes = draft.is_image() || !data_volumes(&draft.name, source).is_empty();
+    let uses_volumes = !data_volumes(&draft.name, source).is_empty();
     let parts = if uses_volumes { "databases and volumes" } else { "databases" };
     draft.notice(format!(
         "only the {parts} of {} are used: `pm deploy --compose` runs all of its services",
@@ -135,6 +137,13 @@ fn product_of(image: &str) -> &str {
     name.split([':', '@']).next().unwrap_or_default()
 }
 
+/// True if an image is named after a project, as `team/shop:2` and `team/shop-docker` are after `shop`.
+fn is_image_of(image: &str, project: &str) -> bool {
+    let product = product_of(image);
+    let without_affix = pattern!(r"(?i)^docker[-_]|[-_](docker|container|image)$").replace(product, "");
+    product.eq_ignore_ascii_case(project) || without_affix.eq_ignore_ascii_case(project)
+}
+
 /// True if the file only runs the project's own published image, which lacks the changes in its source.
 pub(crate) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
     let Some(Ok(file)) = ComposeFile::read_usual(name, source) else {
@@ -143,9 +152,7 @@ pub(crate) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
     let [service] = file.services.as_slice() else {
         return false;
     };
-    source.supports(Capability::Dockerfiles)
-        && !service.is_built()
-        && product_of(&file.image(service)).eq_ignore_ascii_case(name)
+    source.supports(Capability::Dockerfiles) && !service.is_built() && is_image_of(&file.image(service), name)
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
@@ -223,10 +230,11 @@ fn add_other_images(
             let text = format!("{reason}: `{name}` ({image}) does not run here");
             // The image of the project itself is replaced by its source.
             let builds_image = |other: &Service| other.is_built() && file.image(other) == image;
-            if buildable.iter().any(builds_image) || draft.name.eq_ignore_ascii_case(product) {
+            if buildable.iter().any(builds_image) || is_image_of(&image, &draft.name) {
                 draft.notice(text);
             } else {
-                draft.warn(text);
+                let details = describe_mounts(source, FileServices { file, others, buildable }, service);
+                draft.warn(format!("{text}{details}"));
             }
             continue;
         };
@@ -263,6 +271,39 @@ fn add_other_images(
         };
         require_extension(&RequiredExtension { name: extension, service: name, place: reason }, source.existing, draft);
     }
+}
+
+/// The end of the warning about a service that does not run: the application's directories that it serves as a proxy,
+/// or else its own data directories. Empty if it has neither.
+fn describe_mounts(source: &Source<'_>, services: FileServices<'_>, service: &Service) -> String {
+    let FileServices { file, others, buildable } = services;
+    let list = |paths: BTreeSet<String>| Vec::from_iter(paths).join("`, `");
+
+    let mounts = file.mounts(service);
+    let served: BTreeSet<String> = buildable
+        .iter()
+        .filter(|own| others.iter().all(|other| other.name != own.name))
+        .flat_map(|own| file.mounts(own))
+        .filter(|own| !own.source.is_empty() && mounts.iter().any(|mount| mount.source == own.source))
+        .map(|own| own.target)
+        .collect();
+    let names = format!("{} {}", service.name, product_of(&file.image(service)));
+    if has_word(&names, "apache caddy httpd nginx openresty") && !served.is_empty() {
+        return format!(
+            ", and it probably serves the files in `{}`: unless the application or this plan serves them, visitors \
+             cannot load them. `pm deploy --compose` runs the proxy too",
+            list(served)
+        );
+    }
+
+    let volumes = data_directories::volumes_of(source, file, service);
+    if volumes.is_empty() {
+        return String::new();
+    }
+    format!(
+        ", so the volume for its data in `{}` is left out: if the application writes there, run `pm keep APP PATH`",
+        list(volumes.into_iter().map(|volume| volume.path).collect())
+    )
 }
 
 /// True for a service that is named after tests, if another service has the same image.

@@ -7,8 +7,8 @@ use common::application::keep::KeptPath;
 use common::pattern::pattern;
 
 use super::file::ComposeFile;
+use super::is_image_of;
 use super::mounts::MountEntry;
-use super::product_of;
 use super::service::Service;
 use crate::draft::Draft;
 use crate::evidence::dockerfile;
@@ -71,7 +71,7 @@ pub(crate) fn dockerfile_volumes(source: &Source<'_>) -> Vec<DataVolume> {
 pub(super) fn own_service<'a>(file: &'a ComposeFile, name: &str) -> Option<&'a Service> {
     let is_own = |service: &&Service| {
         let is_built = service.is_built() && file.other_directory(service).is_none();
-        is_built || product_of(&file.image(service)).eq_ignore_ascii_case(name)
+        is_built || is_image_of(&file.image(service), name)
     };
     file.services.iter().filter(is_own).min_by_key(|service| !service.has_ports())
 }

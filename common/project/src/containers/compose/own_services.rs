@@ -8,7 +8,7 @@ use super::mounts::MountEntry;
 use super::own_variables::{self, ServiceContext, UNKNOWN, fill, filled};
 use super::public_env::Values;
 use super::service::{Service, relative};
-use super::{FileServices, add_other_images, command, data_directories, overlay, product_of};
+use super::{FileServices, add_other_images, command, data_directories, is_image_of, overlay};
 use crate::containers::docker::DEFAULT_PORT;
 use crate::draft::{Command, Draft, Keys, Process, Program, WEB};
 use crate::evidence::dockerfile::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
@@ -85,7 +85,7 @@ impl OwnServices {
             match builder {
                 _ if image.is_empty() => false,
                 Some(builder) => image == file.image(builder),
-                None => names.iter().any(|name| name == product_of(&image)),
+                None => names.iter().any(|name| is_image_of(&image, name)),
             }
         };
         let is_own = |service: &Service| builds_dockerfile(service).unwrap_or_else(|| runs_own_image(service));
