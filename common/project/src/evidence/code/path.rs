@@ -59,7 +59,7 @@ impl Code {
             ("instance_path", vec!["instance".to_owned()])
         } else if let Some((name, (file, value))) = variable {
             (name, self.evaluate(file, value, depth.checked_sub(1).ok_or(PathError::Computed)?)?)
-        } else if has_placeholder {
+        } else if has_placeholder || has_unknown_base(&text) {
             return Err(PathError::Computed);
         } else {
             ("", Vec::new())
@@ -110,6 +110,12 @@ impl Code {
             Some((file, expression(assignment.after(), &['\n', ';'])))
         })
     }
+}
+
+/// True if a path is joined to a name that does not suggest the top of the project, such as `config.uploadPath`.
+fn has_unknown_base(text: &str) -> bool {
+    let top = pattern!(r"(?i)(^|[._])(base|root|project|app|here|cwd|pwd|dirname)_?(dir|path|root)?$");
+    capture(pattern!(r"\b(?:join|resolve)\(\s*([A-Za-z_][\w.]*)\s*,"), text).is_some_and(|base| !top.is_match(base))
 }
 
 /// True if the strings of an expression are the parts of one path, and not keys, alternatives, or arguments of a
