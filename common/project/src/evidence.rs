@@ -5,3 +5,4 @@ pub(crate) mod dependencies;
 pub(crate) mod dockerfile;
 pub(crate) mod frameworks;
 pub(crate) mod netlify;
+pub(crate) mod scripts;

@@ -16,11 +16,13 @@ mod files;
 mod ignored_settings;
 pub(crate) mod keep;
 mod letter_case;
+mod memory_database;
 mod migrations;
 mod outside_directories;
 mod port;
 mod rails;
 pub(crate) mod slow_visitors;
+pub(crate) mod start;
 mod values;
 mod variables;
 mod workers;
@@ -33,6 +35,7 @@ use common::pattern::pattern;
 use crate::draft::{Draft, Process, Program, generate_secret};
 use crate::evidence::code::Code;
 use crate::evidence::dependencies::Dependencies;
+use crate::evidence::dockerfile;
 use crate::evidence::frameworks::{self, UsedFramework};
 use crate::languages::node::candidate;
 use crate::languages::python;
@@ -155,6 +158,9 @@ fn add_from_language(
     rails::add_master_key(&survey, draft);
     files::add(&survey, &variables, storage, draft);
     outside_directories::add(&survey, &variables, draft);
+    if storage == Storage::Files {
+        memory_database::add(&survey, &variables, draft);
+    }
 
     if let Some(settings) = &settings {
         settings.adapt(&survey, draft);
@@ -223,7 +229,9 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
         }
     }
 
+    let is_named_by_image = is_image && dockerfile::variable(survey.source, "FLASK_APP").is_some();
     if survey.uses("Flask").is_some()
+        && !is_named_by_image
         && let Some(application) = python::flask_application(survey.source)
     {
         draft.env.entry("FLASK_APP".to_owned()).or_insert(application);

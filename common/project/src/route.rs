@@ -105,6 +105,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
     }
 
     vercel::add(source, &mut draft)?;
+    needs::start::check(&source.building(file, stage), &mut draft)?;
     if draft.is_image() {
         needs::report_other_queues(&source.building(file, stage), &mut draft);
         crontab::name_unused(&source.building(file, stage), &mut draft);

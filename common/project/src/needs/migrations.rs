@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::{Storage, Survey};
 use crate::draft::{Command, Draft, Program};
 use crate::evidence::dependencies::keys;
-use crate::evidence::dockerfile;
 use crate::evidence::frameworks::Migration;
+use crate::evidence::{dockerfile, scripts};
 use crate::languages::{members, node};
 
 /// The path of a project's own script for migrations.
@@ -186,6 +186,12 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         })
         .collect();
 
+    let called = if draft.is_image() {
+        scripts::of_image(survey.source)
+    } else {
+        scripts::called_by(survey.source, &commands.join("\n"))
+    };
+
     let words = node::script_words(package, commands.iter().map(String::as_str).collect());
     let scripts = words
         .iter()
@@ -196,6 +202,7 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
     };
     let files = survey.source.paths.iter().filter(is_called).filter_map(|path| survey.source.text(path));
     commands.extend(scripts.flatten().map(str::to_owned).chain(files));
+    commands.extend(called.into_iter().flat_map(|script| script.lines).map(|line| line.text));
 
     commands
         .iter()

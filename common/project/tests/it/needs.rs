@@ -21,6 +21,7 @@ mod queues;
 mod results;
 mod reuse;
 mod slow_visitors;
+mod start_scripts;
 mod two_servers;
 mod uploads;
 mod workers;
