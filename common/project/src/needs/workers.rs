@@ -6,6 +6,7 @@
 //! crashes fails the deployment, so any doubt leaves the worker at zero instances, with a warning.
 
 pub(super) mod broker;
+mod celery_queues;
 mod declared;
 mod laravel;
 mod node;

@@ -4,6 +4,7 @@ use common::launch::quoted;
 use common::pattern::{capture, pattern};
 
 use super::broker::Broker;
+use super::celery_queues::{self, WrittenWorkers};
 use super::queue_names::QueueNames;
 use super::{BackgroundProgram, BackgroundRole, Work, distinct_queues};
 use crate::draft::Draft;
@@ -40,13 +41,15 @@ impl PythonModule {
 }
 
 pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) -> Option<Work> {
-    let application = celery_application(survey)?;
+    let written = WrittenWorkers::find(survey.source);
+    let application = celery_application(survey, &written)?;
     let place = application.place();
     let celery = celery_command(survey, &application);
     let schedule =
         survey.code.find(pattern!(r#"(?i)beat_schedule['"]?\]? *[=:]|add_periodic_task\(|['"]django_celery_beat['"]"#));
 
-    let mut programs = vec![celery_worker(survey, &celery, &place)];
+    let queues = celery_queues::find(survey, &written, draft);
+    let mut programs = vec![celery_worker(survey, &celery, queues, &place)];
     programs.extend(schedule.as_ref().map(|schedule| celery_beat(survey, &application, &schedule.place(), draft)));
 
     let has_tasks = survey.code.find(pattern!(r"@(\w+\.)*(shared_task|task)\b")).is_some();
@@ -65,12 +68,17 @@ pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Dra
 }
 
 /// The assignment or the import of the application. Its groups are the variable and the beginning of the value.
-fn celery_application<'a>(survey: &'a Survey<'_>) -> Option<Match<'a>> {
+fn celery_application<'a>(survey: &'a Survey<'_>, written: &WrittenWorkers) -> Option<Match<'a>> {
     let configured = pattern!(
         r#"(?m)^(\w+)(?: *: *[\w.]+)? *= *([\w.()]+\.extensions\[['"]celery|(?:make|create|init)_celery\w*\(|celery_init_app\()"#
     );
     let constructed = pattern!(r"(?m)^(\w+)(?: *: *[\w.]+)? *= *(?:celery\.)?(Celery\()");
-    survey.code.find(configured).or_else(|| celery_after_factory(survey)).or_else(|| survey.code.find(constructed))
+    if let Some(application) = survey.code.find(configured).or_else(|| celery_after_factory(survey)) {
+        return Some(application);
+    }
+
+    let is_used = |candidate: &Match<'_>| written.use_module(&PythonModule::new(survey, &candidate.file.path).name);
+    survey.code.matches(constructed).find(is_used).or_else(|| survey.code.find(constructed))
 }
 
 /// The import of the application in a module such as `celery_worker.py`, which runs Flask's factory to configure it.
@@ -89,16 +97,13 @@ fn celery_command(survey: &Survey<'_>, application: &Match<'_>) -> String {
     format!("{}celery -A {}", module.environment(), quoted(&format!("{}:{}", module.name, application.group(1))))
 }
 
-fn celery_worker(survey: &Survey<'_>, celery: &str, place: &str) -> BackgroundProgram {
+fn celery_worker(survey: &Survey<'_>, celery: &str, queues: QueueNames, place: &str) -> BackgroundProgram {
     let mut command = format!("{celery} worker --loglevel INFO");
     if survey.code.find(pattern!(r"(?i)(worker|celeryd)_concurrency")).is_none() {
         command = format!("{command} --concurrency {WORKER_PROCESSES}");
     }
 
     // Without a list of queues in the settings, a worker takes only the default queue.
-    let routes = survey.code.matches(pattern!(r#"(?i)(?:\b|default_)queue['"]? *[=:] *['"](\w[\w.-]*)['"]"#));
-    let mut queues = QueueNames::new(["celery"].into_iter().chain(routes.map(|route| route.group(1))));
-    queues.configuration = survey.code.find(pattern!(r"(?i)(task|celery)_queues\b")).map(|list| list.file.path.clone());
     if queues.names.len() > 1 && queues.configuration.is_none() {
         command = format!("{command} --queues {}", queues.names.join(","));
     }
