@@ -306,6 +306,7 @@ fn provide_database(survey: &Survey<'_>, mut database: Database, draft: &mut Dra
 
     let is_default = |name: &str| default_variables(database.plugin).any(|default| default == name);
     database.env.retain(|name, template| !is_default(name) || template != "{url}");
+    move_queue_variables(&mut database, draft);
     if let Some(service) = survey.existing.services.get(database.plugin) {
         for (name, template) in &database.env {
             let reference = format!("$${{{{services.{service}.$1}}}}");
@@ -320,5 +321,26 @@ fn provide_database(survey: &Survey<'_>, mut database: Database, draft: &mut Dra
         declared.env.extend(database.env);
     } else {
         draft.databases.push(database);
+    }
+}
+
+/// Gives the variables of a queue to the Redis that is named for it, if the project declares several.
+fn move_queue_variables(database: &mut Database, draft: &mut Draft) {
+    let redis_count = draft.databases.iter().filter(|declared| declared.plugin == REDIS).count();
+    if database.plugin != REDIS || redis_count < 2 {
+        return;
+    }
+
+    let queue_words = pattern!(r"(?i)broker|queue|celery|sidekiq");
+    let is_for_queue = |declared: &&mut Database| declared.plugin == REDIS && queue_words.is_match(&declared.name);
+    let Some(queue) = draft.databases.iter_mut().find(is_for_queue) else { return };
+
+    for (name, template) in std::mem::take(&mut database.env) {
+        if queue_words.is_match(&name) {
+            queue.is_used = true;
+            queue.env.entry(name).or_insert(template);
+        } else {
+            database.env.insert(name, template);
+        }
     }
 }

@@ -63,6 +63,30 @@ pub(super) struct DatabaseEngine {
     pub(super) place: String,
 }
 
+/// True for a file with settings that production does not use. `chosen` has the settings that it uses.
+fn is_for_other_environment(file: &File, chosen: &Code, code: &Code) -> bool {
+    if pattern!(r"(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path) {
+        return true;
+    }
+
+    // Any part of an application can have a package with this name, such as the code that reads its configuration.
+    if let Some(package) = capture(pattern!(r"^((?:.*?/)?settings/)"), &file.path) {
+        let usual_settings = pattern!(r"(?m)^(from \S+ import \*|(INSTALLED_APPS|DATABASES|DEBUG|SECRET_KEY)\b)");
+        let has_chosen = chosen.0.iter().any(|loaded| loaded.path.starts_with(package));
+        return chosen.0.is_empty() || has_chosen || usual_settings.is_match(&file.text);
+    }
+
+    let is_site = file.path.ends_with("/settings.py") && file.text.contains("\nINSTALLED_APPS =");
+    is_site && !chosen.0.is_empty() && !is_for_celery(file, code)
+}
+
+/// True for settings that extend other settings, and that a module with a Celery application names.
+fn is_for_celery(file: &File, code: &Code) -> bool {
+    let module = file.path.trim_end_matches(".py").replace('/', ".");
+    file.text.contains(" import *")
+        && code.0.iter().any(|other| other.text.contains("Celery(") && other.text.contains(&module))
+}
+
 impl Settings {
     /// Finds the settings, and removes the settings for other environments from the project's code.
     pub(super) fn find(survey: &mut Survey<'_>, draft: &Draft) -> Option<Self> {
@@ -77,12 +101,9 @@ impl Settings {
         };
 
         let files = load(survey, top, &module);
-        let is_other = |file: &File| {
-            let is_other_site = file.path.ends_with("/settings.py") && file.text.contains("\nINSTALLED_APPS =");
-            (is_other_site && !files.0.is_empty())
-                || pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path)
-        };
-        survey.code.0.retain(|file| !is_other(file) && files.0.iter().all(|loaded| loaded.path != file.path));
+        let unused_files = survey.code.0.iter().filter(|file| is_for_other_environment(file, &files, &survey.code));
+        let removed_paths = Vec::from_iter(unused_files.chain(&files.0).map(|file| file.path.clone()));
+        survey.code.0.retain(|file| !removed_paths.contains(&file.path));
         survey.code.0.splice(0..0, load(survey, top, &module).0);
 
         let engine = files.find(pattern!(r"\.backends\.(postg\w+|mysql)|['\x22](postgres\w*|mysql)://"));

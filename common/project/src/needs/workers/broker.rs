@@ -1,7 +1,9 @@
 //! The server in which a project's tasks wait: asks for a Redis, and checks that the workers will have their broker.
 
+use std::collections::BTreeSet;
+
 use common::manifest::service::{self, POSTGRES, REDIS};
-use common::pattern::pattern;
+use common::pattern::{capture, pattern};
 use common::suggestions::QUEUE_SERVICE;
 use regex::Regex;
 
@@ -58,13 +60,27 @@ fn request_for_work(work: &Work, variables: &mut Variables) -> Option<String> {
     }
 
     // The name of such a variable does not say which kind of server it is for.
-    let is_for_queue = |name: &str| names.contains(&name) || pattern!(r"(^|_)BROKER(_URL)?$").is_match(name);
+    let companions = companions_of_broker(variables);
+    let is_for_queue = |name: &str| {
+        names.contains(&name) || pattern!(r"(^|_)BROKER(_URL)?$").is_match(name) || companions.contains(name)
+    };
     for (name, variable) in variables {
         if is_for_queue(name) && !variable.samples().any(|sample| sample.contains("://")) {
             variable.example = Some(PLACEHOLDER_URL.to_owned());
         }
     }
     Some(work.place.clone())
+}
+
+/// The variables without a value that belong to a project's own variable for the broker, such as `SHOP_REDIS` and
+/// `SHOP_CELERY_BACKEND` next to `SHOP_CELERY_BROKER`.
+fn companions_of_broker(variables: &Variables) -> BTreeSet<String> {
+    variables
+        .keys()
+        .filter_map(|name| capture(pattern!(r"^(\w+)_CELERY_BROKER(?:_URL)?$"), name))
+        .flat_map(|prefix| [format!("{prefix}_REDIS"), format!("{prefix}_CELERY_BACKEND")])
+        .filter(|name| variables.get(name).is_some_and(|variable| variable.samples().all(str::is_empty)))
+        .collect()
 }
 
 /// Decides whether the workers have their broker. Also names a Redis that holds tasks, but gets no backups.

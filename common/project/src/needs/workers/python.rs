@@ -64,7 +64,26 @@ pub(super) fn celery(survey: &Survey<'_>, variables: &Variables, draft: &mut Dra
         background.doubt_if(awaits_factory, "`create_app` may have to configure Celery first");
     }
 
+    name_conditional_eager(survey, variables, draft);
     Some(Work { place, broker: celery_broker(survey, variables), programs })
+}
+
+/// Names settings that may bypass the worker, unless the project reads a variable for its broker, which the plan sets.
+fn name_conditional_eager(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
+    let reads_broker = variables.iter().any(|(name, variable)| name.contains("BROKER") && !variable.line.is_empty());
+    if reads_broker {
+        return;
+    }
+
+    if let Some(eager) =
+        survey.code.matches(pattern!(r"(?i)always_eager *= *True")).find(|eager| !eager.is_unconditional())
+    {
+        draft.notice(format!(
+            "{}: under a condition, tasks run inside requests, and the worker gets none: check that this condition \
+             does not hold in production",
+            eager.place()
+        ));
+    }
 }
 
 /// The assignment or the import of the application. Its groups are the variable and the beginning of the value.
