@@ -571,7 +571,7 @@ impl Draft {
 
     /// Takes the last steps before the manifest is written.
     pub(crate) fn finalize(&mut self, existing: &ExistingApplication) {
-        database::finalize(self);
+        database::finalize(self, existing);
         self.remove_provided();
         self.add_declared_keys();
 

@@ -194,7 +194,7 @@ pub(crate) fn require_extension(extension: &RequiredExtension<'_>, existing: &Ex
 }
 
 /// Leaves out databases that would do harm, and gives the others the names of services.
-pub(crate) fn finalize(draft: &mut Draft) {
+pub(crate) fn finalize(draft: &mut Draft, existing: &ExistingApplication) {
     for mut database in std::mem::take(&mut draft.databases) {
         database.name = label(&database.name);
         let Database { name, plugin, reason, .. } = &database;
@@ -202,13 +202,13 @@ pub(crate) fn finalize(draft: &mut Draft) {
         let has_own_data = !database.is_used && *plugin != REDIS && !draft.keep.is_empty();
         let is_surplus =
             draft.databases.len() == SERVICES_MAX || draft.databases.iter().any(|other| other.name == *name);
-        if has_own_data || is_surplus {
+        if !has_own_data && !is_surplus {
+            draft.databases.push(database);
+        } else if existing.services.values().all(|service| service != name) {
             draft.notice(format!(
                 "{reason}: `{name}` is left out; if the application needs it, run \
                  `pm service create APP {name} --plugin {plugin}`"
             ));
-        } else {
-            draft.databases.push(database);
         }
     }
 }

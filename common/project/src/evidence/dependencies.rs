@@ -12,6 +12,8 @@ use self::python::{Requirement, Selection};
 use crate::evidence::dockerfile;
 use crate::source::Source;
 
+pub(crate) use self::python::production_groups;
+
 /// Files with Python's requirements, in the order in which they are preferred.
 const REQUIREMENTS_FILES: [&str; 5] = [
     "requirements.txt",

@@ -9,7 +9,7 @@ use common::manifest::runtime;
 use common::pattern::pattern;
 
 use crate::draft::{Command, Draft, Program};
-use crate::evidence::dependencies::{Dependencies, Dependency, included, requirements_file};
+use crate::evidence::dependencies::{Dependencies, Dependency, included, production_groups, requirements_file};
 use crate::formats::toml::toml_text;
 use crate::languages::node;
 use crate::languages::version::VersionSource;
@@ -23,6 +23,8 @@ const VERSION_SOURCE: VersionSource =
 pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
 /// The command that installs the packages of `pyproject.toml`, but not the project itself.
 const UV_INSTALL: &str = ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml";
+/// The beginning of the command that installs dependency groups, which pip knows from version 25.1 on.
+const GROUPS_INSTALL: &str = ".venv/bin/pip install --upgrade pip && .venv/bin/pip install";
 /// Files that only Python projects have, and the commands that install their packages.
 const INSTALL_COMMANDS: [(&str, &str); 6] = [
     ("uv.lock", UV_SYNC),
@@ -166,8 +168,17 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
         }
         // pip would try to build a package from `pyproject.toml`.
         None if is_application() => Some(("pyproject.toml", UV_INSTALL.to_owned())),
-        None => first_listed.map(|(file, install)| (file, install.to_owned())),
+        None => install_groups(source).or_else(|| first_listed.map(|(file, install)| (file, install.to_owned()))),
     }
+}
+
+/// The file and the command for a project that only has dependency groups.
+fn install_groups(source: &Source<'_>) -> Option<(&'static str, String)> {
+    let groups = production_groups(source);
+    if groups.is_empty() {
+        return None;
+    }
+    Some(("pyproject.toml", format!("{GROUPS_INSTALL} --group {}", groups.join(" --group "))))
 }
 
 /// The commands that install packages. They run when the files change, after a day if versions are not pinned, and
@@ -176,8 +187,8 @@ fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     let text = source.text(file).unwrap_or_default();
     let is_package = ["pyproject.toml", "setup.py"].contains(&file)
         || text.lines().map(str::trim_start).any(|line| line.starts_with("-e") || line.starts_with('.'));
-    let only_lists_packages =
-        commands.contains(UV_INSTALL) && !pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(&text);
+    let only_lists_packages = (commands.contains(UV_INSTALL) || commands.contains(GROUPS_INSTALL))
+        && !pattern!(r"tool\.uv|file:|\bdynamic *=").is_match(&text);
     if is_package && !only_lists_packages {
         return commands.to_owned();
     }

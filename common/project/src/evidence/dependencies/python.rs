@@ -72,9 +72,37 @@ pub(super) fn requirements(source: &Source<'_>, selection: Selection) -> Vec<Req
 
     let mut requirements: Vec<_> = lists.iter().flat_map(|top| in_requirements_files(source, top)).collect();
     requirements.extend(in_pyproject(&pyproject, selection));
+    for group in production_groups(source) {
+        let lines = toml_list(&pyproject, &["dependency-groups", group.as_str()]);
+        requirements.extend(lines.iter().filter_map(|line| Requirement::parse(line, PYPROJECT_FILE)));
+    }
     requirements.extend(in_pipfile(source, selection));
     requirements.extend(in_setup_files(source));
     requirements
+}
+
+/// The dependency groups that are not for development, if the project lists its packages nowhere else.
+pub(crate) fn production_groups(source: &Source<'_>) -> Vec<String> {
+    let text = source.text(PYPROJECT_FILE).unwrap_or_default();
+    let Some(root) = toml_value(&text, &[]) else { return Vec::new() };
+
+    let is_package = ["project", "tool.poetry", "build-system"].iter().any(|path| !values_at(&root, path).is_empty());
+    let has_other_file = ["setup.py", "uv.lock", "Pipfile.lock"].iter().any(|file| source.has(file));
+    if is_package || has_other_file || requirements_file(source).is_some() {
+        return Vec::new();
+    }
+
+    let development =
+        pattern!(r"(?i)dev|test|lint|docs?$|typ(e|ing)|mypy|format|coverage|debug|bench|^(ci|all|local)$");
+    let tables = values_at(&root, "dependency-groups");
+    let mut groups = Vec::new();
+    for (key, _) in tables.into_iter().filter_map(DeValue::as_table).flatten() {
+        let name: &str = key.get_ref();
+        if pattern!(r"^\w[\w.-]*$").is_match(name) && !development.is_match(name) {
+            groups.push(name.to_owned());
+        }
+    }
+    groups
 }
 
 /// The packages of a lock file, each with its exact version.
