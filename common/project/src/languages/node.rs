@@ -352,6 +352,8 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
             .filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'))
             .filter(|directory| !members::is_aside(directory)),
     );
+    let built = Vec::from_iter(directories.iter().copied().take(NESTED_MAX));
+    asset_build::name_unbuilt_frontends(source, &built, draft);
     add_nested_builds(source, directories, draft);
 }
 

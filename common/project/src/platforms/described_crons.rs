@@ -75,7 +75,7 @@ fn find_by_name(source: &Source<'_>) -> Option<DescribedJob> {
     })
 }
 
-/// The job in a line with a schedule, if its command names a script of the project.
+/// The job in a line with a schedule, if its command names a script or a Python module of the project.
 fn parse(source: &Source<'_>, line: &str, place: impl FnOnce() -> String) -> Option<DescribedJob> {
     let entry = pattern!(r#"(?:^|[\s"'`>])((?:[\d*][\d*/,-]*[ \t]+){5,}|@(?:hourly|daily|weekly)[ \t]+)(.*)"#);
     let (_, [fields, command]) = entry.captures(line)?.extract();
@@ -83,6 +83,10 @@ fn parse(source: &Source<'_>, line: &str, place: impl FnOnce() -> String) -> Opt
     let fields = Vec::from_iter(fields.split_whitespace());
     let schedule = fields.rchunks(5).next()?.join(" ");
     Schedule::parse(&schedule).ok()?;
+
+    if let Some((name, action)) = module_job(source, command) {
+        return Some(DescribedJob { place: place(), name, schedule, action });
+    }
 
     let mut words = command.split_whitespace();
     let (word, script) = words.find_map(|word| Some((word, find_script(source, word)?)))?;
@@ -101,6 +105,26 @@ fn parse(source: &Source<'_>, line: &str, place: impl FnOnce() -> String) -> Opt
     let name = label(subcommand.or_else(|| file_name.split('.').next())?);
 
     Some(DescribedJob { place: place(), name, schedule, action })
+}
+
+/// The name and the action of a command such as `python -m shop clean`, if the module belongs to the project.
+fn module_job(source: &Source<'_>, command: &str) -> Option<(String, String)> {
+    let call = pattern!(r"\bpython[\d.]* +-m +(\w+(?:\.\w+)*)((?: +[A-Za-z-][\w=:.-]*)*)");
+    let (_, [module, arguments]) = call.captures(command)?.extract();
+
+    let path = module.replace('.', "/");
+    let is_in = |top: &str| source.has(&format!("{top}{path}.py")) || source.has(&format!("{top}{path}/__main__.py"));
+    let environment = if is_in("") {
+        ""
+    } else if is_in("src/") {
+        "env PYTHONPATH=src "
+    } else {
+        return None;
+    };
+
+    let subcommand = arguments.split_whitespace().next().filter(|argument| !argument.starts_with('-'));
+    let command = format!("{environment}python -m {module}{arguments}");
+    Some((label(subcommand.unwrap_or(module)), format!("--command {}", quoted(&command))))
 }
 
 /// The script that a word ends with, such as `cron/cron.php` for `/var/www/shop/cron/cron.php`.

@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use common::pattern::pattern;
 use serde_json::Value;
 
-use super::{FILE, script};
+use super::{FILE, committed, script};
 use crate::draft::Draft;
 use crate::evidence::dockerfile;
+use crate::languages::members::is_aside;
 use crate::source::Source;
+
+/// The most frontends that are checked for a missing build.
+const FRONTENDS_MAX: usize = 10;
 
 /// The script `build`, or else a script such as `build:css` if it is clear which.
 pub(super) fn find<'a>(source: &Source<'_>, package: &'a Value) -> Option<&'a str> {
@@ -35,6 +39,28 @@ pub(super) fn name_unused(package: &Value, draft: &mut Draft) {
              them",
             candidates.join("`, `")
         ));
+    }
+}
+
+/// Names the frontends that are outside of the `built` directories, and have no committed result. They are not built,
+/// because a frontend deep inside a package usually needs the project's own command around its script.
+pub(super) fn name_unbuilt_frontends(source: &Source<'_>, built: &[&str], draft: &mut Draft) {
+    let frontend =
+        pattern!(r"(^|/)(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/([\w-]+/)?package\.json$");
+    let foreign = pattern!(r"(^|/)(docs?|static|vendor|node_modules)/");
+    let is_built = |path: &str| built.iter().any(|directory| path.starts_with(&format!("{directory}/")));
+    let files =
+        source.find(|path| frontend.is_match(path) && !foreign.is_match(path) && !is_aside(path) && !is_built(path));
+
+    for file in files.take(FRONTENDS_MAX) {
+        let Some((directory, _)) = file.rsplit_once('/') else { continue };
+        let package: Value = serde_json::from_str(&source.text(file).unwrap_or_default()).unwrap_or_default();
+        if script(&package, "build").is_some() && committed::committed_result(source, directory).is_none() {
+            draft.warn(format!(
+                "{file}: the plan does not run its script `build`: if the site needs this frontend, build it in the \
+                 script `build` of a {FILE} at the top of the project"
+            ));
+        }
     }
 }
 
