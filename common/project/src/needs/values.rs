@@ -27,7 +27,11 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         let platform_names = pattern!(
             r"^(PORT|NODE_ENV|HOME|PATH|PWD|USER|TZ|CI|DJANGO_SETTINGS_MODULE|FLASK_APP|PYTHON\w+|RAILS_ENV)$"
         );
-        !declared.contains_key(name) && !platform_names.is_match(name) && !survey.existing.variables.contains_key(name)
+        // A compose file publishes its port without a proxy, but here the router is always in front.
+        let distrusts_proxy =
+            is_proxy_switch(name) && declared.get(name).is_some_and(|value| value == "false" || value == "0");
+        let is_declared = declared.contains_key(name) && !distrusts_proxy;
+        !is_declared && !platform_names.is_match(name) && !survey.existing.variables.contains_key(name)
     };
 
     for (name, variable) in variables.iter().filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name)) {
@@ -40,7 +44,10 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         let lacks_default = variable.default.is_none() && !variable.line.is_empty();
         // The first two cases replace the values of a Dockerfile or a compose file, which are for a developer's
         // machine.
-        if is_own_secret(name, variable) || is_secret_of_crons(survey, name) {
+        if is_own_secret(name, variable)
+            || is_random_at_start(survey, name, variable, draft)
+            || is_secret_of_crons(survey, name)
+        {
             generate_secret(survey.existing, name, SECRET_LENGTH, &variable.place, draft);
         } else if let Some(value) = for_production(survey, name, variable) {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
@@ -116,9 +123,9 @@ fn list(names: &[&str]) -> String {
     }
 }
 
-/// True for a secret or a variable of an example that the code reads without a default.
+/// True for a secret, a switch for proxies or a variable of an example that the code reads without a default.
 fn may_be_needed(name: &str, variable: &Variable) -> bool {
-    (variable.example.is_some() || is_secret_name(name))
+    (variable.example.is_some() || is_secret_name(name) || is_proxy_switch(name))
         && !variable.line.is_empty()
         && variable.default.as_ref().is_none_or(String::is_empty)
 }
@@ -146,6 +153,38 @@ fn is_own_secret(name: &str, variable: &Variable) -> bool {
     words.is_match(name) && is_secret && !is_foreign && !is_number && !is_salt
 }
 
+/// True for a signing key that the code makes up at each start, which ends all sessions.
+fn is_random_at_start(survey: &Survey<'_>, name: &str, variable: &Variable, draft: &Draft) -> bool {
+    let signing_keys = pattern!(r"_((SESSION|COOKIE|JWT|CSRF|AUTH)_SECRET|SECRET_KEY)$");
+    let generators = pattern!(
+        r"randomBytes\(|randomUUID\(|urandom\(|token_(hex|urlsafe)\(|get_random_secret_key\(|SecureRandom\.|random_bytes\("
+    );
+    if !signing_keys.is_match(name) || !generators.is_match(&variable.fallback) {
+        return false;
+    }
+
+    // A running application may have encrypted its data with the value from one of its files.
+    let has_value = draft.env.get(name).is_some_and(|value| !value.is_empty())
+        || survey.source.text(".env").is_some_and(|text| text.contains(name));
+    !has_value || survey.existing.kept.is_none()
+}
+
+/// True for a variable that makes an application believe the `X-Forwarded-` headers, which the router sets.
+fn is_proxy_switch(name: &str) -> bool {
+    pattern!(r"(^|_)TRUST_PROXY$").is_match(name)
+}
+
+/// The value that trusts the router; none if the variable may take addresses, or already counts proxies.
+fn proxy_value(variable: &Variable) -> Option<&'static str> {
+    let compared = capture(pattern!(r#"== *['"](true|True)['"]"#), &variable.line);
+    match compared.or_else(|| variable.samples().find(|value| !value.is_empty()))? {
+        "true" | "false" => Some("true"),
+        "True" | "False" => Some("True"),
+        "0" | "1" => Some("1"),
+        _ => None,
+    }
+}
+
 /// True for the token that the crons of `vercel.json` send to the application.
 fn is_secret_of_crons(survey: &Survey<'_>, name: &str) -> bool {
     name == VERCEL_SECRET && survey.source.has("vercel.json")
@@ -168,6 +207,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         || is_own_domain(name, variable)
     {
         Some(listed("${{app.hostname}}"))
+    } else if is_proxy_switch(name) {
+        proxy_value(variable).map(str::to_owned)
     } else if name == "URL_HOST" {
         capture(local_url, sample).map(|path| format!("{URL}{path}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name) {
