@@ -97,7 +97,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
     // With committed packages, nodes need no Composer.
     let vendor = vendor_directory(&composer);
-    let has_packages = composer.get("require").is_some() && has_committed_packages(source, vendor);
+    let needs_autoloader = composer.get("require").is_some() || composer.get("autoload").is_some();
+    let has_packages = needs_autoloader && has_committed_packages(source, vendor);
     if has_packages && vendor != VENDOR {
         // Such a project is distributed to people without Composer, so its lock file may not be installable.
         draft.explain(&format!("{vendor}/autoload.php"), "the committed packages are used as they are".to_owned());
@@ -109,7 +110,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             "vendor/autoload.php",
             "`composer install` updates the packages, if the node has Composer",
         );
-    } else if composer.get("require").is_some() {
+    } else if needs_autoloader {
         draft.require("composer", "pm runtime add php", COMPOSER_FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
         let install = if source.has("composer.lock") {

@@ -14,8 +14,8 @@ const FILES: &str = concat!(
     r"^(go\.mod|Cargo\.toml|mix\.exs|pom\.xml|([\w-]+/)?build\.gradle(\.kts)?|[^/]+\.csproj|composer\.json|",
     r"([\w-]+/)?[\w.-]+\.php)$",
 );
-/// The most of the [`FILES`] that are read.
-const FILES_MAX: usize = 200;
+/// The most of the [`FILES`] that are read. A PHP application without Composer can have hundreds in one directory.
+const FILES_MAX: usize = 1000;
 /// The drivers of each database.
 const DRIVERS: [(&str, &str); 2] = [
     (
@@ -29,7 +29,7 @@ const DRIVERS: [(&str, &str); 2] = [
         MYSQL,
         concat!(
             r"go-sql-driver/mysql|:myxql|mysql-connector|mariadb-java-client|MySqlConnector|",
-            r#"ext-(mysqli|pdo_mysql)|mysqli_connect\(|new mysqli\(|['"]mysql:"#,
+            r#"ext-(mysqli|pdo_mysql)|mysqli_(connect|init|real_connect)\(|new mysqli\(|['"]mysql:"#,
         ),
     ),
 ];
