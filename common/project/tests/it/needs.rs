@@ -13,6 +13,7 @@ mod limits;
 mod migration_tools;
 mod missed_signs;
 mod node;
+mod own_names;
 mod own_setup;
 mod packages;
 mod platforms;
