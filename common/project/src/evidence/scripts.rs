@@ -81,7 +81,7 @@ fn copied_file(source: &Source<'_>, target: &str) -> Option<String> {
 }
 
 fn read_lines(text: &str) -> Vec<ScriptLine> {
-    let comment_or_message = pattern!(r"^\s*(#|$|(echo|printf) [^&;|`(]*$)");
+    let comment_or_message = pattern!(r"^\s*(#|$|(echo|printf) [^&;|`(>]*$)");
     let branch = pattern!(r"^\s|\b(if|then|else|case|test) |\bif-env\b|\|\||\] *&&");
     let early_end = pattern!(r"\b(exec|exit)\b");
 

@@ -233,7 +233,7 @@ fn short_option_is_refused_only_with_a_password() {
 #[test]
 fn uploads_to_a_volume_give_no_warning_about_media() {
     let image = format!("{IMAGE}VOLUME /opt/ledger/store\n");
-    for (directory, expected) in [("store/", "!no volume keeps"), ("scans/", "no volume keeps")] {
+    for (directory, expected) in [("store/", "!is in no volume"), ("scans/", "is in no volume")] {
         let models = format!("scan = models.FileField(upload_to='{directory}')\n");
         let mut files = super::django("django", "INSTALLED_APPS = []\n");
         files.push(("Dockerfile", &image));

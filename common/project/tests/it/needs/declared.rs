@@ -224,7 +224,7 @@ fn path_outside_of_the_declared_volumes_gets_a_warning() {
     let with = |code| [("Dockerfile", dockerfile.as_str()), PACKAGE, ("main.js", code)];
 
     check_new(&with("new sqlite.Database('notes.db')"), &["as an image", "`notes.db`, which is in no volume"]);
-    check_new(&with("new sqlite.Database('data/notes.db')"), &["as an image", "!no volume keeps"]);
+    check_new(&with("new sqlite.Database('data/notes.db')"), &["as an image", "!is in no volume"]);
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn image_gets_the_data_directories_of_its_compose_service() {
 
     check_new(
         &files,
-        &[r#"volumes: ["/state","/var/uploads"]"#, r#"FILES: "/var/uploads""#, "!DEBUG", "!no volume keeps"],
+        &[r#"volumes: ["/state","/var/uploads"]"#, r#"FILES: "/var/uploads""#, "!DEBUG", "!is in no volume"],
     );
 }
 

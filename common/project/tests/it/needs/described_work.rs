@@ -202,9 +202,9 @@ fn build_of_assets_gets_the_tool_that_the_dockerfile_installs_globally() {
 }
 
 #[test]
-fn optional_bucket_does_not_hide_the_default_url_of_static_files() {
-    let settings = "INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL = '/assets/'\n\
-                    if USE_S3:\n    STATIC_URL = f'https://{BUCKET}/'\n";
+fn optional_bucket_does_not_hide_the_default_url_of_uploads() {
+    let settings = "MEDIA_ROOT = BASE_DIR / 'media'\nMEDIA_URL = '/media/'\n\
+                    if USE_S3:\n    MEDIA_URL = f'https://{BUCKET}/'\n";
 
-    check(&django("django\n", settings), &["are served at /assets"]);
+    check(&django("django\n", settings), &["are not published at /media"]);
 }
