@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 
 use crate::containers::compose;
 use crate::containers::compose::own_services::{OwnBuild, OwnServices};
-use crate::draft::{Draft, Keys, Program, WEB};
+use crate::draft::{DISK_DIRECTORY, Draft, Keys, Program, WEB};
 use crate::evidence::dockerfile::{self, FILE, choice};
-use crate::needs;
 use crate::needs::keep::is_database;
+use crate::needs::{self, memory_database};
 use crate::platforms::{app_json, declarations};
 use crate::source::{Approach, Source};
 
@@ -149,16 +149,18 @@ fn add_usual_directory(source: &Source<'_>, file: &str, draft: &mut Draft) {
         || kept_paths.any(|path| path.starts_with(USUAL_DIRECTORY) && path != Path::new(USUAL_DIRECTORY));
 
     if is_used && !has_code && !is_partly_kept {
-        draft.guess(file, &format!("the application stores data in `{USUAL_DIRECTORY}`"));
-        draft.disks.push(USUAL_DIRECTORY.to_owned());
+        draft.guess_volume(USUAL_DIRECTORY, file);
     }
 }
 
 /// Adds the volumes of the running release, and volumes for kept paths if the project declares none.
 fn add_guessed_volumes(source: &Source<'_>, kept_paths: &[(KeptPath, String)], draft: &mut Draft) {
     let existing = source.existing;
-    let has_declared = !draft.disks.is_empty();
-    let kept_paths: Vec<_> = kept_paths.iter().filter(|(path, _)| !is_stored_elsewhere(source, path, draft)).collect();
+    let has_declared = draft.disks.iter().any(|disk| !draft.needs.guessed_paths.contains(disk));
+    let kept_paths: Vec<_> = kept_paths
+        .iter()
+        .filter(|(path, _)| !is_only_in_translation(path) && !is_stored_elsewhere(source, path, draft))
+        .collect();
     // A later version of the code may no longer produce the same guess.
     draft.disks.extend(existing.volumes.iter().cloned());
 
@@ -216,6 +218,11 @@ fn uploads_to_volumes(source: &Source<'_>, place: &str, disks: &[String]) -> boo
         disks.iter().any(|disk| path.starts_with(disk))
     };
     text.contains("upload_to=") && text.split("upload_to=").skip(1).all(is_stored)
+}
+
+/// True for a directory that the plan itself makes up when it does not use the image.
+fn is_only_in_translation(path: &KeptPath) -> bool {
+    [DISK_DIRECTORY, memory_database::DIRECTORY].iter().any(|directory| path.path().starts_with(directory))
 }
 
 /// True if a database server replaces a path, or if a variable has its counterpart in a volume.

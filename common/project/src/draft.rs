@@ -485,6 +485,13 @@ impl Draft {
         }
     }
 
+    /// Gives an image a volume that none of its files declares.
+    pub(crate) fn guess_volume(&mut self, path: &str, place: &str) {
+        self.guess(place, &format!("the application stores data in `{path}`"));
+        self.needs.guessed_paths.insert(path.to_owned());
+        self.disks.push(path.to_owned());
+    }
+
     /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
     pub(crate) fn check_guessed_paths(&mut self, existing: &ExistingApplication) {
         self.keep.retain(|(path, place)| !is_guess(place) || !existing.has_replaced(path.path()));

@@ -16,7 +16,7 @@ mod files;
 mod ignored_settings;
 pub(crate) mod keep;
 mod letter_case;
-mod memory_database;
+pub(crate) mod memory_database;
 mod migrations;
 mod outside_directories;
 mod port;

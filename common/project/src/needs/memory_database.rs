@@ -11,7 +11,7 @@ use crate::evidence::{dockerfile, scripts};
 
 const IN_MEMORY: &str = ":memory:";
 /// The kept directory for the files that replace such databases.
-const DIRECTORY: &str = "sqlite-data";
+pub(crate) const DIRECTORY: &str = "sqlite-data";
 
 /// A setting whose default is a database in memory.
 struct MemorySetting {

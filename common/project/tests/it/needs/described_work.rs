@@ -208,3 +208,14 @@ fn optional_bucket_does_not_hide_the_default_url_of_uploads() {
 
     check(&django("django\n", settings), &["are not published at /media"]);
 }
+
+#[test]
+fn image_gets_a_volume_for_the_default_of_its_upload_directory() {
+    let code = format!("{FLASK}UPLOADS = os.getenv('UPLOAD_FOLDER', '/storage/files')\n");
+    let dockerfile = "FROM python:3.13\nWORKDIR /app\nCOPY . .\nCMD gunicorn app:app\n";
+
+    check_best(
+        &[("Dockerfile", dockerfile), ("requirements.txt", "flask\n"), ("app.py", &code)],
+        &["stores data in `/storage/files`", "!disk/"],
+    );
+}
