@@ -18,6 +18,7 @@ use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::command::{AbortJob, Command, FailServices, RecordServices};
 use pacemaker_core::lookups::credentials::all_credentials;
+use pacemaker_core::lookups::deletions::retained_buckets;
 use pacemaker_core::lookups::deletions::retains_bucket;
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
@@ -119,7 +120,7 @@ impl Duty for ServiceDuty {
             let key = ServiceTaskKey::Cleanup(cleanup.application, service, cleanup.task);
             (key, ServiceTask::Cleanup(cleanup, BACKOFF))
         });
-        let buckets = state.retained_buckets().iter().filter(|bucket| bucket.is_expired).map(|bucket| {
+        let buckets = retained_buckets(state).iter().filter(|bucket| bucket.is_expired).map(|bucket| {
             let key = ServiceTaskKey::Bucket(bucket.owner, bucket.service.name.clone());
             (key, ServiceTask::Bucket(bucket.clone(), BACKOFF))
         });

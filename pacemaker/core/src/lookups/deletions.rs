@@ -9,6 +9,7 @@ use crate::lookups::previews::preview_source;
 use crate::lookups::service_kinds::{self, Source};
 use crate::records::applications::Application;
 use crate::records::definitions::DeletedApplication;
+use crate::records::services::RetainedBucket;
 use crate::state::State;
 
 /// The deleted applications that had this name. An undelete brings back the last one, unless it names an ID.
@@ -38,4 +39,9 @@ pub fn retains_bucket(state: &State, id: ApplicationId, service: &ServiceSpec) -
     let is_bucket = matches!(source, Source::Offered(offer) if offer.plugin.as_str() == BUCKET);
 
     is_bucket && state.supports(Feature::CompleteUndeletes) && !is_created_by_platform(state, application)
+}
+
+/// The S3 buckets of deleted applications, oldest first.
+pub fn retained_buckets(state: &State) -> &[RetainedBucket] {
+    &state.retained_buckets
 }

@@ -22,7 +22,7 @@ use crate::records::nodes::NodeRecord;
 use crate::records::notifications::Notifications;
 use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
-use crate::records::services::{Offers, RetainedBucket};
+use crate::records::services::Offers;
 use crate::records::settings::Registry;
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
@@ -172,11 +172,6 @@ impl State {
     /// The applications that can be undeleted, oldest first.
     pub fn deleted_applications(&self) -> &[DeletedApplication] {
         &self.deleted
-    }
-
-    /// The S3 buckets of deleted applications, oldest first.
-    pub fn retained_buckets(&self) -> &[RetainedBucket] {
-        &self.retained_buckets
     }
 
     /// The deployments in progress that end with a copy of data, by their targets.

@@ -18,6 +18,7 @@ use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::data::backups::sets::rest_of_set;
 use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::lookups::deletions::retained_buckets;
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::backups::orders::OrderStage;
 
@@ -25,7 +26,7 @@ use pacemaker_core::records::backups::orders::OrderStage;
 pub fn has_expired_final_backups(state: &State, now: Timestamp) -> bool {
     state.final_backups().iter().any(|final_backup| final_backup.backup.expires <= Some(now))
         || state.deleted_applications().iter().any(|deleted| deleted.expires <= now)
-        || state.retained_buckets().iter().any(|bucket| !bucket.is_expired && bucket.expires <= now)
+        || retained_buckets(state).iter().any(|bucket| !bucket.is_expired && bucket.expires <= now)
 }
 
 /// True while a directory waits for the backups of the databases, or a loaded backup for the rest of its set.

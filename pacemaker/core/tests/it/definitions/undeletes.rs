@@ -14,6 +14,7 @@ use pacemaker_core::command::{
 };
 use pacemaker_core::data::backups;
 use pacemaker_core::definition::define::Operation;
+use pacemaker_core::lookups::deletions::retained_buckets;
 use pacemaker_core::records::definitions::DataSource;
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::records::settings::{Sealed, Value};
@@ -103,12 +104,12 @@ fn account_keeps_its_name_and_its_changed_password_through_two_undeletes() {
 fn bucket_outlives_a_deletion_and_returns_without_a_warning() {
     let mut world = world_with_bucket();
     let first = delete(&mut world);
-    assert_eq!(world.state.retained_buckets()[0].owner, first);
+    assert_eq!(retained_buckets(&world.state)[0].owner, first);
     assert_eq!(world.apply(&offer_buckets("elsewhere.test")).unwrap_err().code, RejectionCode::Busy);
 
     let comparison = undelete(&mut world);
 
-    assert!(world.state.retained_buckets().is_empty());
+    assert!(retained_buckets(&world.state).is_empty());
     assert!(!comparison.iter().any(|difference| difference.text.contains("has no backup")), "{comparison:#?}");
 }
 
@@ -121,7 +122,7 @@ fn restored_cluster_never_deletes_a_bucket_that_its_original_may_have_undeleted(
 
     recovery::add_restored_node(&mut world.state, &node(99, &[Role::Heart]), context).unwrap();
 
-    assert!(world.state.retained_buckets().is_empty());
+    assert!(retained_buckets(&world.state).is_empty());
 }
 
 #[test]
@@ -132,15 +133,15 @@ fn bucket_may_be_deleted_only_after_the_log_has_ended_its_week() {
     let forget = Command::ForgetBucket(ForgetBucket { owner, service: files() });
     world.apply(&expire).unwrap();
     world.apply(&forget).unwrap();
-    assert!(!world.state.retained_buckets()[0].is_expired);
+    assert!(!retained_buckets(&world.state)[0].is_expired);
 
     world.now = world.now.after(WEEK);
     world.apply(&expire).unwrap();
 
-    assert!(world.state.retained_buckets()[0].is_expired && world.state.deleted_applications().is_empty());
+    assert!(retained_buckets(&world.state)[0].is_expired && world.state.deleted_applications().is_empty());
     assert!(!has_expired_final_backups(&world.state, world.now));
     world.apply(&forget).unwrap();
-    assert!(world.state.retained_buckets().is_empty());
+    assert!(retained_buckets(&world.state).is_empty());
 }
 
 #[test]
@@ -154,7 +155,7 @@ fn bucket_outlives_the_deletion_of_a_failed_undelete() {
 
     delete(&mut world);
 
-    assert_eq!(world.state.retained_buckets()[0].owner, first);
+    assert_eq!(retained_buckets(&world.state)[0].owner, first);
     undelete(&mut world);
     assert_eq!(application(&world, DEFAULT).account_owner(&files()), first);
 }
@@ -171,7 +172,7 @@ fn new_application_of_the_same_name_gets_its_own_bucket_which_an_undelete_does_n
     assert_ne!(application(&world, DEFAULT).account_owner(&files()), first);
     let command = requests::undelete(&world, DEFAULT).unwrap();
     assert_eq!(world.apply(&command).unwrap_err().code, RejectionCode::VersionState);
-    assert_eq!(world.state.retained_buckets().len(), 1);
+    assert_eq!(retained_buckets(&world.state).len(), 1);
 }
 
 /// C13
