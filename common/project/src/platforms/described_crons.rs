@@ -9,6 +9,7 @@ use common::cron::Schedule;
 use common::launch::quoted;
 use common::pattern::pattern;
 
+use crate::draft::cron::CronAction;
 use crate::draft::{Draft, label};
 use crate::languages::members::is_aside;
 use crate::source::Source;
@@ -25,8 +26,7 @@ struct DescribedJob {
     place: String,
     name: String,
     schedule: String,
-    /// The option of `pm cron add` that says what to run, with its value.
-    action: String,
+    action: CronAction,
 }
 
 /// Adds a notice for each job.
@@ -39,10 +39,14 @@ pub(super) fn name(source: &Source<'_>, draft: &mut Draft) {
     let mut names = BTreeSet::new();
     jobs.retain(|job| names.insert(job.name.clone()));
     for DescribedJob { place, name, schedule, action } in jobs.into_iter().take(NAMED_MAX) {
-        draft.notice(format!(
-            "{place} suggests a cron job, which does not run until you add it: \
-             `pm cron add APP {name} '{schedule}' {action}`"
-        ));
+        let target = quoted(action.text());
+        let command = match action {
+            CronAction::Request(_) => format!("`pm cron add APP {name} '{schedule}' --uri {target}`"),
+            CronAction::Program(_) | CronAction::Shell(_) => {
+                format!("`pm cron add APP {name} '{schedule}' --command {target}`")
+            }
+        };
+        draft.notice(format!("{place} suggests a cron job, which does not run until you add it: {command}"));
     }
 }
 
@@ -71,7 +75,7 @@ fn find_by_name(source: &Source<'_>) -> Option<DescribedJob> {
         place: script.clone(),
         name: "cron".to_owned(),
         schedule: USUAL_SCHEDULE.to_owned(),
-        action: format!("--command {}", quoted(&format!("php {script}"))),
+        action: CronAction::Program(format!("php {script}")),
     })
 }
 
@@ -95,10 +99,10 @@ fn parse(source: &Source<'_>, line: &str, place: impl FnOnce() -> String) -> Opt
     let arguments = if is_last_word { Vec::new() } else { Vec::from_iter(words.take_while(is_plain)) };
 
     let action = if word.contains("://") {
-        format!("--uri {}", quoted(&format!("/{script}")))
+        CronAction::Request(format!("/{script}"))
     } else {
         let command = [&[interpreter(script)?, script], arguments.as_slice()].concat().join(" ");
-        format!("--command {}", quoted(&command))
+        CronAction::Program(command)
     };
     let file_name = script.rsplit('/').next()?;
     let subcommand = arguments.first().copied().filter(|argument| !argument.starts_with('-'));
@@ -108,7 +112,7 @@ fn parse(source: &Source<'_>, line: &str, place: impl FnOnce() -> String) -> Opt
 }
 
 /// The name and the action of a command such as `python -m shop clean`, if the module belongs to the project.
-fn module_job(source: &Source<'_>, command: &str) -> Option<(String, String)> {
+fn module_job(source: &Source<'_>, command: &str) -> Option<(String, CronAction)> {
     let call = pattern!(r"\bpython[\d.]* +-m +(\w+(?:\.\w+)*)((?: +[A-Za-z-][\w=:.-]*)*)");
     let (_, [module, arguments]) = call.captures(command)?.extract();
 
@@ -124,7 +128,7 @@ fn module_job(source: &Source<'_>, command: &str) -> Option<(String, String)> {
 
     let subcommand = arguments.split_whitespace().next().filter(|argument| !argument.starts_with('-'));
     let command = format!("{environment}python -m {module}{arguments}");
-    Some((label(subcommand.unwrap_or(module)), format!("--command {}", quoted(&command))))
+    Some((label(subcommand.unwrap_or(module)), CronAction::Program(command)))
 }
 
 /// The script that a word ends with, such as `cron/cron.php` for `/var/www/shop/cron/cron.php`.

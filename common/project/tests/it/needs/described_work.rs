@@ -206,7 +206,10 @@ fn optional_bucket_does_not_hide_the_default_url_of_uploads() {
     let settings = "MEDIA_ROOT = BASE_DIR / 'media'\nMEDIA_URL = '/media/'\n\
                     if USE_S3:\n    MEDIA_URL = f'https://{BUCKET}/'\n";
 
-    check(&django("django\n", settings), &["are not published at /media"]);
+    let mut files = django("django\n", settings);
+    files.push(("shop/urls.py", "urlpatterns = static(settings.MEDIA_URL, document_root=settings.MEDIA_ROOT)\n"));
+
+    check(&files, &["served at /media"]);
 }
 
 #[test]
