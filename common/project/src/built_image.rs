@@ -143,7 +143,8 @@ fn add_database_directories(source: &Source<'_>, file: &str, draft: &mut Draft) 
 /// Adds `/data` if the image's variables point there, and its code is elsewhere.
 fn add_usual_directory(source: &Source<'_>, file: &str, draft: &mut Draft) {
     let is_used = dockerfile::environment(source).iter().any(|value| compose::is_below(value, USUAL_DIRECTORY));
-    let has_code = dockerfile::working_directory(source).is_some_and(|path| compose::is_below(&path, USUAL_DIRECTORY));
+    let has_code = dockerfile::copies_into(source, USUAL_DIRECTORY)
+        || dockerfile::working_directory(source).is_some_and(|path| compose::is_below(&path, USUAL_DIRECTORY));
     let mut kept_paths = source.existing.kept.iter().flatten().map(KeptPath::path);
     let is_partly_kept = draft.disks.iter().any(|disk| compose::is_below(disk, USUAL_DIRECTORY))
         || kept_paths.any(|path| path.starts_with(USUAL_DIRECTORY) && path != Path::new(USUAL_DIRECTORY));

@@ -96,6 +96,16 @@ pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
     named_environment(source).into_iter().map(|(_, value)| value).collect()
 }
 
+/// True if the Dockerfile puts files into a directory of the image. A volume would hide those of later images.
+pub(crate) fn copies_into(source: &Source<'_>, directory: &str) -> bool {
+    let text = built_text(source);
+    let copies = ["COPY", "ADD"].into_iter().flat_map(|name| inherited_arguments(&text, None, name));
+
+    copies
+        .filter_map(|arguments| Some(arguments.split_whitespace().next_back()?.trim_matches(['"', ']']).to_owned()))
+        .any(|destination| Path::new(&destination).starts_with(directory))
+}
+
 /// The value that the image's last stage gives a variable.
 pub(crate) fn variable(source: &Source<'_>, name: &str) -> Option<String> {
     named_environment(source).into_iter().rfind(|(other, _)| other == name).map(|(_, value)| value)

@@ -1,6 +1,6 @@
 //! Follows a command through the scripts of `package.json` and the shell files that it calls.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use common::pattern::pattern;
 use serde_json::Value;
@@ -35,10 +35,11 @@ pub(crate) fn called_by(source: &Source<'_>, command: &str) -> Vec<Script> {
     let mut pending = VecDeque::from(read_lines(command));
     let mut seen = BTreeSet::new();
     let mut scripts = Vec::new();
+    let files = paths_by_name(source);
 
     while let Some(caller) = pending.pop_front() {
         let mut called = package_scripts(&package, &caller.text);
-        called.extend(shell_files(source, &caller.text));
+        called.extend(shell_files(source, &files, &caller.text));
 
         for (path, text) in called {
             if scripts.len() == SCRIPTS_MAX {
@@ -109,12 +110,12 @@ fn package_scripts(package: &Value, line: &str) -> Vec<(String, String)> {
 }
 
 /// The path and the text of each shell file that a line names.
-fn shell_files(source: &Source<'_>, line: &str) -> Vec<(String, String)> {
+fn shell_files(source: &Source<'_>, files: &PathsByName<'_>, line: &str) -> Vec<(String, String)> {
     pattern!(r"[\w./-]+")
         .find_iter(line)
         .map(|word| word.as_str())
         .filter(|word| word.contains('/') || word.ends_with(".sh") || word.ends_with("entrypoint"))
-        .filter_map(|word| closest_path(source, word))
+        .filter_map(|word| closest_path(files, word))
         .filter_map(|path| Some((path.clone(), source.text(path)?)))
         .filter(|(path, text)| path.ends_with(".sh") || pattern!(r"^#!.*sh\b").is_match(text))
         .collect()
@@ -122,13 +123,28 @@ fn shell_files(source: &Source<'_>, line: &str) -> Vec<(String, String)> {
 
 /// The file whose path ends most like `written`. The beginnings differ, because scripts change their directory, and
 /// images move files.
-fn closest_path<'a>(source: &Source<'a>, written: &str) -> Option<&'a String> {
+fn closest_path<'a>(files: &PathsByName<'a>, written: &str) -> Option<&'a String> {
     let shared_names =
         |path: &str| path.rsplit('/').zip(written.rsplit('/')).take_while(|(left, right)| left == right).count();
 
-    source
-        .paths
+    files
+        .get(file_name(written))?
         .iter()
-        .filter(|path| shared_names(path) > 0)
+        .copied()
         .min_by_key(|path| (std::cmp::Reverse(shared_names(path)), path.matches('/').count()))
+}
+
+/// The project's paths, by the name of their file.
+type PathsByName<'a> = BTreeMap<&'a str, Vec<&'a String>>;
+
+fn paths_by_name<'a>(source: &Source<'a>) -> PathsByName<'a> {
+    let mut files = PathsByName::new();
+    for path in source.paths {
+        files.entry(file_name(path)).or_default().push(path);
+    }
+    files
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
 }

@@ -63,7 +63,8 @@ impl OutsideDirectory<'_> {
 
         let is_for_data = pattern!(r"^/(data|uploads?|storage|var/lib|home/\w+/\w+)(/[\w-]+)*$").is_match(self.path);
         let is_set_by_image = dockerfile::variable(survey.source, self.variable).is_some();
-        let has_code = dockerfile::working_directory(survey.source).is_some_and(|code| overlaps(Path::new(&code)));
+        let has_code = dockerfile::copies_into(survey.source, self.path)
+            || dockerfile::working_directory(survey.source).is_some_and(|code| overlaps(Path::new(&code)));
         let is_kept = draft.disks.iter().any(|disk| overlaps(Path::new(disk)))
             || survey.existing.kept.iter().flatten().any(|kept| kept.path() != path && overlaps(kept.path()));
         if is_for_data && !is_set_by_image && !has_code && !is_kept {

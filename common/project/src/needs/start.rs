@@ -40,7 +40,7 @@ fn check_development_server(
     let Some(Program::Shell(command)) = web.map(|process| &process.program) else { return Ok(()) };
 
     let servers = pattern!(
-        r"\b(webpack serve|webpack-dev-server|(?:next|nuxt|nuxi|astro|vite|react-router) dev|react-scripts start|(?:ng|vue-cli-service) serve)\b|(?:^|[\s\x22'])(vite)\s*(?:$|[&\x22']|--(?:host|port))"
+        r"\b(webpack serve|webpack-dev-server|(?:next|nuxt|nuxi|astro|vite|react-router) dev|react-scripts start|(?:ng|vue-cli-service) serve)\b|(?:^|[&;\x22']|\bnpx|\bexec|=\S+)\s*(vite)\s*(?:$|[&\x22']|--(?:host|port))"
     );
     let called = scripts::called_by(source, command);
     let lines = called.iter().flat_map(|script| &script.lines);

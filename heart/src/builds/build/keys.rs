@@ -51,7 +51,11 @@ impl Shared {
 pub(super) fn add_restored(failure: &mut Failure, keys: &BuiltKeys) {
     if !keys.restored.is_empty() {
         let paths = describe(keys.restored.iter());
-        failure.message = format!("{} (the build began with the keys of the last build: {paths})", failure.message);
+        failure.message = format!(
+            "{} (the build began with the keys of the last build: {paths}. If a command refuses to replace a key, run \
+             that command only if the file is missing)",
+            failure.message
+        );
     }
 }
 

@@ -7,13 +7,14 @@ use std::path::Path;
 use anyhow::Result;
 
 /// The reasons why no page calls an endpoint. Each lists its endpoints as a module of `common::api` and a constant.
-const UNUSED: [(&str, &str); 8] = [
+const UNUSED: [(&str, &str); 9] = [
     (
         "A page runs `pm`, which calls it.",
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN imports::FINISH \
          jobs::SET_FINDINGS packages::ASSEMBLE packages::STORE_PARTS packages::UPLOAD recovery::RECOVER \
          services::ADD services::IMPORT",
     ),
+    ("The pages name the release that they roll back to.", "applications::ROLLBACK"),
     ("The Configuration page makes this change through a document.", "definitions::SET keep::CHANGE"),
     (
         "Only nodes call it.",

@@ -59,10 +59,12 @@ pub(crate) fn dockerfile_volumes(source: &Source<'_>) -> Vec<DataVolume> {
     paths.retain(|path| may_have_data(source, path) && !has_code(path));
     paths
         .into_iter()
-        .map(|path| DataVolume {
-            variables: environment.iter().filter(|(_, value)| is_below(value, &path)).cloned().collect(),
-            reason: dockerfile::built_file(source),
-            path,
+        .map(|path| {
+            // A variable must not lead away from files that the Dockerfile has put there.
+            let is_empty = !dockerfile::copies_into(source, &path);
+            let variables =
+                environment.iter().filter(|(_, value)| is_empty && is_below(value, &path)).cloned().collect();
+            DataVolume { variables, reason: dockerfile::built_file(source), path }
         })
         .collect()
 }

@@ -114,7 +114,9 @@ impl Code {
 
 /// True if a path is joined to a name that does not suggest the top of the project, such as `config.uploadPath`.
 fn has_unknown_base(text: &str) -> bool {
-    let top = pattern!(r"(?i)(^|[._])(base|root|project|app|here|cwd|pwd|dirname)_?(dir|path|root)?$");
+    let top = pattern!(
+        r"(?i)(^|[._])(base|root|project|app|here|cwd|pwd|dirname|cur|current|work|working)_?(dir|path|root)?$"
+    );
     capture(pattern!(r"\b(?:join|resolve)\(\s*([A-Za-z_][\w.]*)\s*,"), text).is_some_and(|base| !top.is_match(base))
 }
 

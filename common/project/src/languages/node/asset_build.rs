@@ -25,9 +25,19 @@ pub(super) fn find<'a>(source: &Source<'_>, package: &'a Value) -> Option<&'a st
     let mut runs = pattern!(r"(?m)^[^#\n]*\b(?:npm|yarn|pnpm|bun) (?:run )?(build[\w:-]+)").captures_iter(&dockerfile);
     let of_dockerfile = runs.find_map(|run| candidates.iter().find(|name| **name == &run[1]));
     let of_production = || candidates.iter().find(|name| pattern!(r"^build.(prod|production|all)$").is_match(name));
-    let sole = || candidates.first().filter(|_| candidates.len() == 1);
+    let sole = || match candidates.as_slice() {
+        [name] if builds_assets(package, name) => Some(name),
+        _ => None,
+    };
 
     of_dockerfile.or_else(of_production).or_else(sole).copied()
+}
+
+/// True for a script that is named after assets, and that ends by itself.
+fn builds_assets(package: &Value, name: &str) -> bool {
+    let assets = pattern!(r"^build.(s?css|sass|js|assets|static|styles?|tailwind|frontend|client)$");
+    let watches = pattern!(r"--watch\b| -w\b").is_match(script(package, name).unwrap_or_default());
+    assets.is_match(name) && !watches
 }
 
 /// Names the scripts among which [`find`] could not choose.
@@ -35,8 +45,8 @@ pub(super) fn name_unused(package: &Value, draft: &mut Draft) {
     let candidates = candidates(package);
     if !candidates.is_empty() {
         draft.warn(format!(
-            "{FILE} has no script `build`, so `{}` do not run: if the site needs them, add a script `build` that runs \
-             them",
+            "{FILE} has no script `build`, so the build leaves out `{}`: if the site needs that, add a script \
+             `build`",
             candidates.join("`, `")
         ));
     }

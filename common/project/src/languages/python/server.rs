@@ -80,7 +80,10 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
 /// The script with the name of the application's package. Without it, the application has not been set up.
 fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
     let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
-    let is_launcher = source.text(&script)?.contains("__main__");
+    let text = source.text(&script)?;
+    // This script would only start Flask's server for development.
+    let only_runs_factory = text.contains("= create_app(") && text.contains("app.run(");
+    let is_launcher = text.contains("__main__") && !only_runs_factory;
     is_launcher.then(|| WebServer::own(format!("python {}", quoted(&script)), &script))
 }
 

@@ -117,13 +117,13 @@ fn directory_outside_of_the_project_moves_into_a_kept_one() {
 fn package_hides_the_module_of_the_same_name_and_is_the_root_path() {
     let files = [
         ("requirements.txt", "flask\n"),
-        ("app.py", "from app import create_app\napp = create_app()\napp.run()\n"),
+        ("app.py", "from app import create_app\napp = create_app()\nif __name__ == '__main__':\n    app.run()\n"),
         ("app/__init__.py", "from flask import Flask\ndef create_app():\n    return Flask(__name__)\n"),
         ("bridge/wsgi.py", FLASK),
         ("app/routes/admin.py", "upload_folder = os.path.join(current_app.root_path, 'uploads')\n"),
     ];
 
-    check(&files, &["app:create_app()", "!app:app", "stores data in `app/uploads`"]);
+    check(&files, &["app:create_app()", "!app:app", "!python app.py", "stores data in `app/uploads`"]);
 }
 
 #[test]
@@ -134,8 +134,10 @@ fn assets_are_built_by_the_only_clear_script() {
     with_dockerfile.push(("Dockerfile", "FROM node AS assets\nRUN npm run build:js\nFROM python\n"));
 
     check(&flask(r#"{"scripts": {"build:css": "tailwindcss", "build:docs": "mkdocs"}}"#), &["npm run build:css"]);
-    check(&flask(several), &["`build:css`, `build:js` do not run", "!npm run"]);
+    check(&flask(several), &["leaves out `build:css`, `build:js`", "!npm run"]);
     check(&with_dockerfile, &["npm run build:js"]);
+    check(&flask(r#"{"scripts": {"build:css": "tailwindcss --watch"}}"#), &["!npm run"]);
+    check(&flask(r#"{"scripts": {"build:image": "docker build ."}}"#), &["!npm run"]);
 }
 
 #[test]
@@ -187,6 +189,7 @@ fn image_whose_variables_point_to_the_usual_directory_gets_a_volume() {
 
     check_best(&image("FROM node\nENV DB_PREFIX=/data/dbs/\nWORKDIR /app\nCMD node .\n"), &["stores data in `/data`"]);
     check_best(&image("FROM node\nENV HOME=/data/app\nWORKDIR /data/app\nCMD node .\n"), &["!stores data"]);
+    check_best(&image("FROM node\nCOPY models /data/models\nENV MODELS=/data/models\nCMD node .\n"), &["!stores data"]);
 }
 
 #[test]
@@ -221,4 +224,18 @@ fn image_gets_a_volume_for_the_default_of_its_upload_directory() {
         &[("Dockerfile", dockerfile), ("requirements.txt", "flask\n"), ("app.py", &code)],
         &["stores data in `/storage/files`", "!disk/"],
     );
+}
+
+#[test]
+fn vite_is_a_server_only_where_it_is_the_command() {
+    let package = r#"{"scripts": {"prestart": "npm install vite && vite build", "start": "node server.js"}}"#;
+
+    check(&[("package.json", package), ("server.js", "")], &["!for development"]);
+}
+
+#[test]
+fn current_directory_is_the_top_of_the_project() {
+    let code = format!("{FLASK}UPLOAD_FOLDER = os.path.join(os.curdir, 'uploads')\n");
+
+    check(&[("requirements.txt", "flask\n"), ("app.py", &code)], &["stores data in `uploads`"]);
 }
