@@ -64,7 +64,7 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
 async fn equal_builds_give_equal_packages() {
     let node = Node::started().await;
     // A build's package keeps the times of its files, and the two builds may not run in the same second.
-    let first = build(&node, &["echo foo > prepare.txt", "touch -d @1 prepare.txt"]);
+    let first = build(&node, &["echo foo > prepare.txt", "touch -d @1 prepare.txt source.txt"]);
     let mut second = first.clone();
     second.job = JobId(4);
     node.pacemaker.assign_builds(vec![first, second]);
