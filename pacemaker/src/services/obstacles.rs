@@ -20,10 +20,10 @@ const FAILED_STARTS_MAX: u32 = 3;
 /// The most times that a busy server may refuse a fetch. Attempts are a second apart, and most backups end sooner.
 const BUSY_REFUSALS_MAX: u32 = 300;
 
-/// How long a deployment waits for a service that the cluster is not working on. It is enough to restart a machine.
+/// The time limit for a service that the cluster is not working on. It is long enough to restart a machine.
 const WAIT_LIMIT: Duration = Duration::from_mins(10);
 
-/// How long a job has waited for its services. A new leader counts from the start.
+/// The time that a job has waited for its services. A new leader counts from the start.
 #[derive(Debug, Default)]
 pub(super) struct Wait {
     since: Option<Instant>,

@@ -24,7 +24,7 @@ use crate::instances::shared_directories;
 use crate::process::kind::{AssignedProcess, ProcessKind};
 use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange, chown_all};
 
-/// Where a PHP site sees its sessions.
+/// The directory for the sessions of a PHP site, inside its sandbox.
 const SESSIONS: &str = "/run/paasmaker/sessions";
 
 /// The sandbox of a process, and the cache that the process uses.
@@ -99,7 +99,7 @@ impl Shared {
 
     /// The directory for the sessions of a PHP site; none for other processes.
     ///
-    /// All releases of a type share it, so that a new release signs nobody out. Other types have their own, because a
+    /// All releases of a type share it, so visitors stay signed in after a release. Other types have their own, because a
     /// session of one site must not be valid at another.
     fn session_directory(&self, process: &AssignedProcess<'_>) -> Option<PathBuf> {
         let runtime = process.runtime?;

@@ -145,7 +145,7 @@ pub enum Event {
 /// The delay after a failed removal.
 const REMOVE_RETRY_DELAY: Span = Span::seconds(1);
 
-/// How long a worker must have run for its end to count as planned. A worker that ends sooner has hardly done any
+/// The shortest run after which a worker's end counts as planned. A worker that ends sooner has hardly done any
 /// work, and would keep the node busy if it were always restarted at once.
 const PLANNED_END_AFTER: Span = Span::seconds(10);
 

@@ -166,7 +166,7 @@ pub struct DeletedApplication {
     pub schedules: Schedules,
 }
 
-/// What users have decided about an application's crons, backups and proofs. It is not part of the definition, because
+/// The users' choices for an application's crons, backups and proofs. They are not part of the definition, because
 /// no copy of the application gets it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

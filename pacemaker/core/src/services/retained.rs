@@ -1,4 +1,4 @@
-//! What the services of a deleted application leave for an undelete: S3 buckets, and the time of their backups.
+//! Keeps the S3 buckets of a deleted application for an undelete, and records the time of its last backups.
 //!
 //! ```text
 //! a deletion removes the keys ─► State::retained_buckets ─► an undelete gives the bucket to the application
