@@ -99,7 +99,7 @@ impl Shared {
 
     /// The directory for the sessions of a PHP site; none for other processes.
     ///
-    /// All releases of a type share it, so visitors stay signed in after a release. Other types have their own, because a
+    /// All releases of a type share it, so that visitors stay signed in. Other types have their own, because a
     /// session of one site must not be valid at another.
     fn session_directory(&self, process: &AssignedProcess<'_>) -> Option<PathBuf> {
         let runtime = process.runtime?;
