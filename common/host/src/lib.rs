@@ -37,4 +37,4 @@ pub use tasks::{
     spawn_blocking, ticker,
 };
 pub use tcp::{TCP_ESTABLISHED, TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
-pub use terminal::{BINARY_LINE, printable, render_line};
+pub use terminal::{BINARY_LINE, printable, render_line, with_only_colors};

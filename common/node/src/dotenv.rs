@@ -226,7 +226,7 @@ fn read_quoted(text: &str, quote: char, earlier: &mut EarlierLines) -> Result<(S
                     'n' => value.push('\n'),
                     'r' => value.push('\r'),
                     't' => value.push('\t'),
-                    '"' | '\\' | '$' => value.push(escaped),
+                    '"' | '\\' | '$' | '`' => value.push(escaped),
                     other => value.extend(['\\', other]),
                 }
             }
@@ -286,8 +286,8 @@ pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Str
         value if !needs_double_quotes(value) => format!("{name}='{value}'\n"),
         value => {
             let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
-            // Node and Python keep the backslash of `\$`, so only substitutions get a backslash.
-            let value = value.replace("${", "\\${").replace("$(", "\\$(");
+            // Node and Python keep these backslashes, but without them, a shell would expand or run parts of the value.
+            let value = value.replace('$', "\\$").replace('`', "\\`");
             format!("{name}=\"{value}\"\n")
         }
     };
@@ -380,7 +380,7 @@ mod tests {
         for (value, written, portable) in [
             ("{\n\"a\": 1\n}", "'{\n\"a\": 1\n}'", true),
             ("it's\r\n", r#""it's\r\n""#, true),
-            ("it's$ecret", r#""it's$ecret""#, false),
+            ("it's$ecret", r#""it's\$ecret""#, false),
             ("it's \"so\"", r#""it's \"so\"""#, false),
             (r"\\server", r"'\\server'", false),
             ("${HOME}", "'${HOME}'", false),
@@ -390,6 +390,22 @@ mod tests {
             assert_eq!(text, format!("A={written}\n"));
             assert_eq!(read(&text)["A"], value);
             assert_eq!(is_portable(value), portable, "{value}");
+        }
+    }
+
+    /// S25
+    #[test]
+    fn shell_that_reads_a_written_file_gets_the_values_and_runs_nothing() {
+        for value in
+            ["it's `echo ran`", "it's $(echo ran)", "it's $HOME", "it's $[1+1]", "it's \\`echo ran`", "`echo ran`"]
+        {
+            let text = write([("A", value)]);
+
+            let script = format!("{text}printf %s \"$A\"");
+            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), value);
+            assert_eq!(read(&text)["A"], value);
         }
     }
 

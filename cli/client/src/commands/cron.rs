@@ -137,7 +137,7 @@ async fn print_run_response(connection: &Connection, run: RunId) -> CommandResul
         return connection.print(&result, |_| String::new());
     }
 
-    connection.output.bytes(&log.bytes)?;
+    connection.output.log(&log.bytes)?;
     if !log.is_complete {
         connection.inform(&format!("run {run} is still in progress: `pm cron follow {run}` prints the rest"));
     }

@@ -2,7 +2,7 @@
 //!
 //! Owns the format. Progress (see `progress`) and errors (see `error`) are printed elsewhere.
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
 
 use clap::ValueEnum;
@@ -62,7 +62,15 @@ impl Output {
             .is_ok_and(|_| poll_fds[0].revents().is_some_and(|events| events.contains(PollFlags::POLLERR)))
     }
 
-    /// Prints bytes unchanged, such as lines of a log.
+    /// Prints a part of a log. A terminal gets only its text and colors, and a pipe gets it unchanged.
+    pub fn log(self, bytes: &[u8]) -> CommandResult {
+        if std::io::stdout().is_terminal() && !self.is_json() {
+            return self.bytes(host::with_only_colors(bytes).as_bytes());
+        }
+        self.bytes(bytes)
+    }
+
+    /// Prints bytes unchanged.
     pub fn bytes(self, bytes: &[u8]) -> CommandResult {
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(bytes).and_then(|()| stdout.flush()) {

@@ -128,7 +128,7 @@ impl OutputPrinter {
                 }
             };
 
-            connection.output.bytes(&chunk.bytes)?;
+            connection.output.log(&chunk.bytes)?;
             self.offset = chunk.next_offset;
             if chunk.is_end || chunk.bytes.is_empty() {
                 return Ok(());

@@ -143,6 +143,6 @@ impl<'a> Screen<'a> {
     /// Writes what has been collected.
     pub(super) fn flush(&mut self) -> CommandResult {
         let text = std::mem::take(&mut self.buffer);
-        self.connection.output.bytes(&text)
+        self.connection.output.log(&text)
     }
 }
