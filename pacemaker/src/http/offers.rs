@@ -10,7 +10,7 @@ use common::shared_directory::SharedStorage;
 use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
 use pacemaker_core::records::services::Offer;
-use pacemaker_views::services::offers::offer_views;
+use pacemaker_views::services::offers::{built_in_plugin_name, offer_views};
 
 use crate::auth::sealing::OFFER_SEAL_NAME;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -37,6 +37,8 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
 
 async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResult<()> {
     let Offered { plugin, hostname, port, username, password, path, connections, workspaces, is_moved } = call.body;
+    // An offer that is named `postgres` would look like the default for PostgreSQL, which needs the full name.
+    let plugin = if plugin == call.path { plugin } else { built_in_plugin_name(plugin) };
     if plugin.as_str() == FILESYSTEM && path.is_none() {
         return Err(Failure::unprocessable(
             "invalid",

@@ -37,9 +37,9 @@ pub(crate) enum OfferVerb {
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
   pm service offer add paasmaker.service.postgres --host db1 --user postgres
-  pm service offer add small-mysql --plugin paasmaker.service.mysql --host db2 --user root --only test
+  pm service offer add small-mysql --plugin mysql --host db2 --user root --only test
   pm service offer add paasmaker.service.s3bucket --host s3.eu-central-1.amazonaws.com --user KEY
-  pm service offer add media --plugin paasmaker.service.filesystem --path /mnt/nfs
+  pm service offer add media --path /mnt/nfs
 Manifests name the offer as `plugin`. Adding an offer again changes it.")]
 pub(crate) struct OfferArguments {
     /// The name that manifests write as `plugin`.

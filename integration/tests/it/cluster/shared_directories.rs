@@ -66,7 +66,7 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     fs::create_dir(&storage)?;
     fs::create_dir(&mount_point)?;
     let path = mount_point.to_str().context("the path is text")?;
-    let offer = ["offer", "add", "media", "--plugin", "paasmaker.service.filesystem", "--path", path];
+    let offer = ["offer", "add", "media", "--plugin", "filesystem", "--path", path];
     let shop = application("shop", 2)?;
 
     // Neither the leader nor a heart uses the bare mount point.

@@ -85,7 +85,7 @@ pub(crate) fn next_steps(state: &State, job: &Job) -> Vec<NextStep> {
 
 /// The commands that examine the new code of a failed job, and start it again. None for a safe update, because
 /// they would change the data without a backup.
-fn retry_steps(state: &State, job: &Job) -> Option<[NextStep; 2]> {
+fn retry_steps(state: &State, job: &Job) -> Option<Vec<NextStep>> {
     let argument = state.application_argument(job.application);
     let number = job.version_number;
     let application = state.applications().get(&job.application)?;
@@ -103,9 +103,13 @@ fn retry_steps(state: &State, job: &Job) -> Option<[NextStep; 2]> {
         run = format!("{run} --release {number}");
         retry = format!("pm release promote {argument} {number}");
     }
-    if job.failure.as_ref()?.step == StepName::Register {
-        run.push_str(" --no-startup");
+    let retry = step(retry, "starts it again without a build");
+    match job.failure.as_ref()?.step {
+        // No command can run in a release that lacks its services.
+        StepName::Services => return Some(vec![retry]),
+        StepName::Register => run.push_str(" --no-startup"),
+        _ => {}
     }
 
-    Some([step(run + " -- sh", "enters the release"), step(retry, "starts it again without a build")])
+    Some(vec![step(run + " -- sh", "enters the release"), retry])
 }

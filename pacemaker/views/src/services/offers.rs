@@ -12,7 +12,11 @@ pub fn full_plugin_name(state: &State, plugin: PluginName) -> PluginName {
     if state.offers().contains_key(&plugin) {
         return plugin;
     }
+    built_in_plugin_name(plugin)
+}
 
+/// Completes a short name such as `postgres`, whatever is offered.
+pub fn built_in_plugin_name(plugin: PluginName) -> PluginName {
     let full_name = service::names().find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
     full_name.and_then(|name| PluginName::parse(name).ok()).unwrap_or(plugin)
 }

@@ -1,9 +1,12 @@
 //! The variables and the files of commands, also in a release that has failed.
 
 use common::id::InstanceId;
+use common::job::StepName;
+use common::public_url::RouterPorts;
 use common::revision::Revision;
-use pacemaker_core::command::{Command, StartRun};
+use pacemaker_core::command::{Command, FailServices, StartRun};
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::applications::view::job_view;
 use pacemaker_views::instances::one_off::one_off;
 
 use super::{DEFAULT, application, begin, deploy, edit, finish, manifest, requests};
@@ -51,4 +54,21 @@ fn process_gets_the_commit_if_it_is_a_hash() {
 
         assert_eq!(assigned.env.get("PM_COMMIT").map(String::as_str), expected);
     }
+}
+
+#[test]
+fn release_without_its_services_advises_no_command_in_it() {
+    let mut world = World::new(1, 1);
+    let command = requests::deploy(&mut world, DEFAULT, &manifest("keep: [uploads]", "", "")).unwrap();
+    let job = begin(&mut world, &command, Behaviour::Good);
+    while world.state.job_records()[&job].step() != Some(StepName::Services) {
+        assert!(!world.job(job).state.is_final());
+        world.step();
+    }
+
+    world.apply(&Command::FailServices(FailServices { job, reason: "the server is down".to_owned() })).unwrap();
+
+    let steps = job_view(&world.state, job, RouterPorts::plain(80)).unwrap().next_steps;
+    assert_eq!(world.job(job).failure.as_ref().unwrap().step, StepName::Services);
+    assert!(!steps.iter().any(|step| step.command.starts_with("pm run")), "{steps:#?}");
 }
