@@ -60,7 +60,7 @@ pub struct VersionSpec {
     /// True if the release's pages and its error rate are not compared with those of the release before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_comparison: bool,
-    /// True if the previous release stops as soon as this one is current, instead of staying warm for a rollback.
+    /// True for `keep_warm: false`: the previous release stops even if it is a static or PHP site.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stops_previous_release: bool,
     /// True if its deployment ends with a visit of the first page, and a first start is corrected.

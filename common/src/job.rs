@@ -112,7 +112,7 @@ pub enum StepName {
     /// Requests that a stop would interrupt are completed. A switch does not stop anything: the old version completes
     /// its requests while it is kept warm, and is drained when it is stopped.
     Drain,
-    /// The old version is kept warm, and will be stopped when the watch window ends.
+    /// The old version stops after its last request, or is kept warm until the watch window ends.
     Retire,
     /// Processes are stopped. In a deployment, the data of services is copied.
     Stop,

@@ -233,6 +233,18 @@ pub fn has_recorded_plan(text: &str) -> bool {
     as_json(text).is_some_and(|manifest| manifest.pointer("/application/plan").is_some())
 }
 
+/// True if the manifest or an override sets `keep_warm` to true.
+///
+/// A stored specification only says whether the key is false, so the text decides. Logs replay through this function:
+/// its result for a stored manifest must never change.
+pub fn keeps_warm(text: &str, overrides: &overrides::Overrides) -> bool {
+    let Some(root) = yaml::build(text, &mut Faults::default()) else { return false };
+    let root = overrides::apply(root, overrides);
+
+    let value = root.get("application").and_then(|application| application.get(overrides::KEEP_WARM_KEY));
+    value.and_then(|value| value.scalar()?.boolean()) == Some(true)
+}
+
 /// Reads another platform's YAML, with notices about anything unusual.
 ///
 /// # Errors

@@ -85,7 +85,7 @@ pub(crate) struct DevArguments {
     /// The zone of the machine, for placement.
     #[arg(long)]
     zone: Option<String>,
-    /// How long the previous release stays warm after a switch, in seconds; fixed by the first start.
+    /// How long a new release may be rolled back automatically, in seconds; fixed by the first start.
     #[arg(long, value_name = "SECONDS", hide = true)]
     watch_window: Option<u64>,
     #[command(flatten)]

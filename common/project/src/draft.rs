@@ -39,8 +39,6 @@ pub(crate) struct Draft {
     pub(crate) home: Option<String>,
     /// The paths that persist, each with the file that it comes from.
     pub(crate) keep: Vec<(KeptPath, String)>,
-    /// The file because of which the previous release does not stay warm; none if it does.
-    pub(crate) stops_previous_release: Option<String>,
     /// The language for building, and for running unless a process has its own.
     pub(crate) language: Option<Language>,
     /// The tools that come from toolchains, by their names.
@@ -183,8 +181,6 @@ pub(crate) struct Process {
     /// Variables for this process.
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) crons: Vec<Cron>,
-    /// The work that it probably does without a request.
-    pub(crate) background_work: Option<BackgroundWork>,
     /// The queues that a worker takes, as the plan describes them.
     pub(crate) queues: Option<String>,
     pub(crate) stop: Option<StopSettings>,
@@ -202,15 +198,6 @@ pub(crate) struct StopSettings {
 
 /// Keys of a manifest with their values.
 pub(crate) type Keys = BTreeMap<&'static str, Value>;
-
-/// A scheduler or a queue that runs inside a process.
-#[derive(Clone, Debug)]
-pub(crate) struct BackgroundWork {
-    /// The name of the library.
-    pub(crate) library: String,
-    /// The file that it comes from.
-    pub(crate) reason: String,
-}
 
 /// The program of a process.
 #[derive(Clone, Debug)]
@@ -261,7 +248,6 @@ impl Process {
             startup: Vec::new(),
             env: BTreeMap::new(),
             crons: Vec::new(),
-            background_work: None,
             queues: None,
             stop: None,
             keys: Keys::new(),
@@ -271,14 +257,6 @@ impl Process {
     /// Adds a command that runs before each start.
     pub(crate) fn startup(&mut self, text: impl Into<String>, reason: &str) {
         self.startup.push(Command::new(text, reason));
-    }
-
-    /// Records that it probably runs the tasks of a library.
-    pub(crate) fn add_background_work(&mut self, library: &str, reason: &str) {
-        match &mut self.background_work {
-            Some(work) => work.library = format!("{}, {library}", work.library),
-            None => self.background_work = Some(BackgroundWork::new(library, reason)),
-        }
     }
 
     /// Keeps previews from running its crons and, for a worker, its instances.
@@ -295,12 +273,6 @@ impl Command {
 
     pub(crate) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self { summary: None, directory: None, text: text.into(), reason: reason.to_owned() }
-    }
-}
-
-impl BackgroundWork {
-    pub(crate) fn new(library: &str, reason: &str) -> Self {
-        Self { library: library.to_owned(), reason: reason.to_owned() }
     }
 }
 

@@ -5,7 +5,7 @@
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
 //! variables. `workers` adds the background work of frameworks.
 
-pub(crate) mod background;
+mod background;
 mod databases;
 mod django;
 mod drivers;
@@ -85,7 +85,6 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         workers::unplanned::report_workspace(source, draft);
     } else {
         read_names = add_from_code(source, draft);
-        background::find(source, draft);
     }
     drivers::add(source, draft);
     ignored_settings::warn(source, draft);

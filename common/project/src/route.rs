@@ -12,7 +12,7 @@ use crate::evidence::dockerfile::{self, choice};
 use crate::languages::static_site::{self, SITES};
 use crate::languages::{deno, dotnet, elixir, go, java, node, php, python, ruby, rust, version};
 use crate::manifest::{self, DetectedProject};
-use crate::needs::{self, background, keep, slow_visitors};
+use crate::needs::{self, keep, slow_visitors};
 use crate::platforms::{app_json, aptfile, crontab, declarations, dotcloud, procfile, thirty_loops, vercel};
 use crate::source::existing::ExistingApplication;
 use crate::source::{Approach, DetectionError, Source, application_directories};
@@ -112,7 +112,6 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Det
         crontab::name_unused(&source.building(file, stage), &mut draft);
     }
     cron::finalize(&mut draft);
-    background::conclude(&mut draft);
     slow_visitors::conclude(&source.building(file, stage), &mut draft);
     Ok(manifest::finish(draft, source.existing))
 }

@@ -83,7 +83,7 @@ static APPLICATION: Table = Table(&[
     ),
     Key::optional(
         "keep_warm",
-        "False to stop the previous release once the new one is current, instead of keeping it ready for a rollback.",
+        "True to keep the previous release running for an instant rollback. By default, only static and PHP sites do.",
         Shape::Boolean,
     ),
     Key::optional(

@@ -42,6 +42,7 @@ features! {
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         CompleteUndeletes: "undeleting an application with its accounts and buckets, or by its ID",
+        StoppedPreviousReleases: "stopping the previous release, and starting it for a comparison",
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",

@@ -12,7 +12,7 @@ use crate::preloaded::{Fault, FaultLibrary};
 /// The options; the defaults suit most tests.
 #[derive(Clone, Debug, Default)]
 pub struct DevOptions {
-    /// The number of seconds for which the previous version is kept warm.
+    /// The number of seconds in which a new release may be rolled back automatically.
     pub watch_window: Option<u64>,
     /// An application to deploy at the start.
     pub deploy: Option<PathBuf>,

@@ -64,6 +64,7 @@ async fn changes_name_the_warm_release_and_the_finishing_workers() -> Result<()>
     let dev = DevProcess::start().await?;
     let mut application = shop(&busy_worker(&dev))?;
     application.set("/instances/1/stop/grace", "5m".into())?;
+    application.set("/application/keep_warm", true.into())?;
     deploy(&dev, &application).await?;
     let still_running = [
         "release 1 keeps running until ",

@@ -156,7 +156,7 @@ pub enum Action {
         /// Fence: `Route`, `Promote` or `Drain`, whichever is the current step.
         step: StepName,
     },
-    /// Returns to the previous version, which is still warm, because the current version keeps crashing.
+    /// Returns to the previous version, because the current version keeps crashing.
     #[serde(rename = "Retreat")]
     AutoRollback {
         /// The application.
@@ -164,11 +164,11 @@ pub enum Action {
         /// Fence: the version that is current.
         from: VersionNumber,
     },
-    /// Ends the watch window of the previous version: it is stopped, and stays registered.
+    /// Ends the watch window of the previous version: it is stopped if it runs, and stays registered.
     EndWarm {
         /// The application.
         application: ApplicationId,
-        /// Fence: the version that is warm.
+        /// Fence: the previous version.
         version: VersionNumber,
         /// Fence: the end of the watch window.
         until: Timestamp,

@@ -15,5 +15,5 @@ pub mod restart;
 pub mod reveal;
 pub(crate) mod untouched;
 pub mod versions;
-pub(crate) mod warm;
+pub mod warm;
 pub mod weights;

@@ -12,8 +12,9 @@ use common::id::ApplicationId;
 use common::time::Span;
 use futures_util::future::join_all;
 use pacemaker_client::Waker;
-use pacemaker_core::command::{Command, FailRelease};
-use pacemaker_core::records::health::ReleaseWatch;
+use pacemaker_core::command::{Command, FailRelease, StartBaseline};
+use pacemaker_core::health::baseline::is_baseline_starting;
+use pacemaker_core::records::health::{ReleaseWatch, Symptom};
 use pacemaker_raft::{Proposer, Replica};
 use pacemaker_views::health::PageSource;
 use pacemaker_views::health::watch::counter_checks;
@@ -93,6 +94,25 @@ impl Examiner {
                 tracing::debug!(path, error, "could not ask a heart about an instance");
             })
             .ok()
+    }
+
+    /// Starts the old release if it has stopped. Returns true while a comparison must wait for its instances.
+    async fn start_baseline(&self, application: ApplicationId, watch: ReleaseWatch, symptom: Symptom) -> bool {
+        let start = StartBaseline { application, watch, symptom };
+        if self.replica.read(|state| start.stopped_baseline(state).is_some()) {
+            tracing::info!(%application, version = %watch.baseline, ?symptom, "starting a release for a comparison");
+            return match propose_as_platform(&self.proposer, Command::StartBaseline(start)).await {
+                Ok(()) => true,
+                Err(error) => {
+                    tracing::warn!(%application, error, "could not start a release for a comparison");
+                    false
+                }
+            };
+        }
+
+        self.replica.read(|state| {
+            state.applications().get(&application).is_some_and(|record| is_baseline_starting(state, record))
+        })
     }
 
     /// True if the old release serves most of the requests that fail in the new release. Errors that are caused by

@@ -25,6 +25,7 @@ use pacemaker_core::State;
 use pacemaker_core::action::Action;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
+use pacemaker_core::releases::warm::warm_deadline;
 
 use crate::instances::candidates::Candidates;
 use crate::instances::observe::plan_observations;
@@ -285,7 +286,7 @@ impl Planner {
     fn reschedule(&mut self, state: &State, application: &Application, is_at_rest: bool, now: Timestamp) {
         let deadline = if is_at_rest {
             self.due.remove(&application.id);
-            application.warm.map(|warm| warm.until)
+            warm_deadline(state, application)
         } else {
             deadlines_of(state, application, self.elected).filter(|deadline| *deadline > now).min()
         };
@@ -336,10 +337,9 @@ impl Alarms {
 
 /// When something about an application is due even if nothing happens.
 fn deadlines_of(state: &State, application: &Application, elected: Timestamp) -> impl Iterator<Item = Timestamp> {
-    let warm_until = application.warm.map(|warm_until| warm_until.until);
     switch_deadline(state, application)
         .into_iter()
-        .chain(warm_until)
+        .chain(warm_deadline(state, application))
         .chain(placement_deadlines(state, application, elected))
         .chain(command_deadlines(state, application, elected))
 }

@@ -112,7 +112,11 @@ fn version_lines(state: &State, application: &Application, version: &Version, re
     let role = if application.current == Some(number) {
         "is current".to_owned()
     } else if let Some(warm) = application.warm.filter(|warm| warm.version == number) {
-        format!("stays warm until {}, for an instant rollback", warm.until)
+        if application.fallback_until.is_some() {
+            "runs briefly for a comparison, because the current release fails or hangs".to_owned()
+        } else {
+            format!("stays warm until {}, for an instant rollback", warm.until)
+        }
     } else if application.previous == Some(number) {
         "is the target of a rollback".to_owned()
     } else {

@@ -64,7 +64,7 @@ pub(crate) struct InitArguments {
     /// It is renewed after half of that time.
     #[arg(long, value_name = "TIME", default_value = "24h")]
     certificate_ttl: Time,
-    /// How long the previous release stays warm after a switch; cannot be changed later.
+    /// How long a new release may be rolled back automatically, and a warm release runs; cannot be changed later.
     #[arg(long, value_name = "TIME", default_value = "5m")]
     watch_window: Time,
     /// Do not log in to the new cluster.

@@ -84,9 +84,6 @@ impl Draft {
 
         for mut process in member.processes {
             process.reason = below(&process.reason);
-            if let Some(work) = &mut process.background_work {
-                work.reason = below(&work.reason);
-            }
             process.env.extend(differing_env.clone());
             match &mut process.program {
                 Program::Shell(command) => {

@@ -48,9 +48,6 @@ fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
         let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string())).collect::<Vec<String>>().join(", ");
         writeln!(text, "{KEEP_LINE_PREFIX}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
     }
-    if let Some(reason) = &draft.stops_previous_release {
-        writeln!(text, "  keep_warm: false   # {reason}; the previous release would keep running background tasks")?;
-    }
 
     if draft.is_observed {
         writeln!(text, "  observe: true   # check the first page, and correct a first start")?;

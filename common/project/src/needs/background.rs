@@ -1,11 +1,9 @@
-//! Finds a scheduler or a queue inside a process that gets requests.
-//!
-//! The previous release of such a process normally stays warm, where it would keep running tasks with its old code and
-//! settings. `workers` finds the libraries in its table. This module finds the queues of Rails and Go's schedulers.
+//! Finds the queues of Rails that run inside the web server, and the worker that runs a scheduler. Such tasks need no
+//! further process.
 
 use common::pattern::{capture, pattern};
 
-use crate::draft::{BackgroundWork, Draft, Process, Program};
+use crate::draft::{Draft, Process, Program};
 use crate::evidence::code::File;
 use crate::source::Source;
 
@@ -15,17 +13,8 @@ const GOOD_JOB_FILES: [&str; 3] =
     ["config/initializers/good_job.rb", "config/environments/production.rb", "config/application.rb"];
 const GOOD_JOB_VARIABLE: &str = "GOOD_JOB_EXECUTION_MODE";
 
-/// Records in each process what it probably runs in the background.
-pub(super) fn find(source: &Source<'_>, draft: &mut Draft) {
-    let Some(found) = rails_queue_in_server(source, draft).or_else(|| in_go_modules(source, draft)) else { return };
-
-    for process in &mut draft.processes {
-        process.add_background_work(&found.library, &found.reason);
-    }
-}
-
-/// Solid Queue or `GoodJob`, if it is set up to run inside the web server.
-pub(super) fn rails_queue_in_server(source: &Source<'_>, draft: &Draft) -> Option<BackgroundWork> {
+/// The name of Solid Queue or `GoodJob`, if it is set up to run inside the web server.
+pub(super) fn rails_queue_in_server(source: &Source<'_>, draft: &Draft) -> Option<&'static str> {
     // A user's settings override the manifest.
     let variable = |name: &str| {
         let of_server =
@@ -33,20 +22,6 @@ pub(super) fn rails_queue_in_server(source: &Source<'_>, draft: &Draft) -> Optio
         source.existing.variables.get(name).or_else(of_server).or_else(|| draft.env.get(name)).cloned()
     };
     solid_queue(source, &variable).or_else(|| good_job(source, variable(GOOD_JOB_VARIABLE).as_deref()))
-}
-
-/// Turns `keep_warm` off if a process that gets requests has background work, and says why.
-pub(crate) fn conclude(draft: &mut Draft) {
-    let busy_server = draft
-        .processes
-        .iter()
-        .filter(|process| is_server(process))
-        .find_map(|process| Some((process.name.clone(), process.background_work.clone()?)));
-    let Some((name, BackgroundWork { library, reason })) = busy_server else { return };
-
-    let finding = format!("`{name}` probably runs background tasks with {library}");
-    draft.explain(&reason, format!("{finding}, so the previous release is stopped instead of being kept warm"));
-    draft.stops_previous_release = Some(reason);
 }
 
 /// True for a program that keeps running and gets requests.
@@ -62,19 +37,8 @@ pub(super) fn scheduler_process(draft: &Draft) -> Option<&Process> {
     })
 }
 
-fn in_go_modules(source: &Source<'_>, draft: &Draft) -> Option<BackgroundWork> {
-    if scheduler_process(draft).is_some() {
-        return None;
-    }
-
-    // An indirect dependency has a comment after its version.
-    let requirement = pattern!(r"(?m)github\.com/(robfig/cron|go-co-op/gocron)(?:/v\d+)? +v\S+\s*$");
-    let text = source.text("go.mod")?;
-    Some(BackgroundWork::new(capture(requirement, &text)?, "go.mod"))
-}
-
 /// Puma's plugin. The file that Rails generates loads it only if a variable is set.
-fn solid_queue(source: &Source<'_>, variable: &dyn Fn(&str) -> Option<String>) -> Option<BackgroundWork> {
+fn solid_queue(source: &Source<'_>, variable: &dyn Fn(&str) -> Option<String>) -> Option<&'static str> {
     let file = File::new(PUMA_FILE, &source.text(PUMA_FILE)?);
     let plugin = file.matches(pattern!(r#"\bplugin[ (]+[:'"]solid_queue\b(.*)"#)).next()?;
 
@@ -83,18 +47,17 @@ fn solid_queue(source: &Source<'_>, variable: &dyn Fn(&str) -> Option<String>) -
         Some(name) => variable(name).is_some(),
         None => !pattern!(r"\bif\b.*development").is_match(condition),
     };
-    is_loaded.then(|| BackgroundWork::new("Solid Queue", &plugin.place()))
+    is_loaded.then_some("Solid Queue")
 }
 
 /// The modes of `GoodJob` whose names begin with `async`.
-fn good_job(source: &Source<'_>, mode_variable: Option<&str>) -> Option<BackgroundWork> {
+fn good_job(source: &Source<'_>, mode_variable: Option<&str>) -> Option<&'static str> {
     let assignment = pattern!(r"\bexecution_mode(?: *=|:) *:(\w+)");
     let configured = GOOD_JOB_FILES.into_iter().find_map(|path| {
         let file = File::new(path, &source.text(path)?);
         let mode = file.matches(assignment).next()?;
-        Some((mode.group(1).to_owned(), mode.place()))
+        Some(mode.group(1).to_owned())
     });
 
-    let (mode, place) = configured.or_else(|| Some((mode_variable?.to_owned(), GOOD_JOB_VARIABLE.to_owned())))?;
-    mode.starts_with("async").then(|| BackgroundWork::new("GoodJob", &place))
+    configured.as_deref().or(mode_variable)?.starts_with("async").then_some("GoodJob")
 }

@@ -15,6 +15,8 @@ use crate::support::{deploy, pm_line};
 const SAMPLE: Duration = Duration::from_secs(4);
 /// A bad release must be gone within this time, so a good one is observed for as long.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
+/// The further time that a hang takes: it is confirmed again once the previous release is up.
+const SECOND_CONFIRMATION: Duration = Duration::from_secs(15);
 /// Longer than routers hold a request, and than a long poll.
 const HELD_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -151,7 +153,7 @@ impl Case {
             Verdict::RolledBack => {
                 output.success()?;
                 if self.setup == Setup::LateFault {
-                    lasts(Duration::from_secs(45)).await;
+                    lasts(Duration::from_secs(60)).await;
                 }
             }
             Verdict::Stays => {
@@ -196,6 +198,9 @@ impl Case {
         let Visits { failed, recovery, .. } = *visits;
         match self.expected {
             Verdict::Refused => ensure!(failed == 0, "{failed} requests failed"),
+            Verdict::RolledBack if self.setup == Setup::LateFault => {
+                ensure!(recovery < RECOVERY_MAX + SECOND_CONFIRMATION, "it took {recovery:.1?}");
+            }
             Verdict::RolledBack => ensure!(recovery < RECOVERY_MAX, "it took {recovery:.1?}"),
             Verdict::Stays => {}
         }

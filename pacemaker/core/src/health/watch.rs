@@ -3,10 +3,11 @@
 //! Only a switch that compared pages begins a watch, and a rollback compares none. So releases never alternate.
 
 use common::id::ApplicationId;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::VersionTarget;
+use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::health::ReleaseWatch;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::releases::auto_rollback;
@@ -53,7 +54,13 @@ pub fn watch_of(state: &State, id: ApplicationId) -> Option<ReleaseWatch> {
     let baseline = application.versions.get(&watch.baseline)?;
 
     let is_baseline_warm = application.warm.is_some_and(|warm| warm.version == watch.baseline);
-    let can_go_back =
-        application.busy_with().is_none() && is_baseline_warm && !auto_rollback::would_reopen(state, current, baseline);
+    // A baseline that a user has started or deregistered since the switch is theirs.
+    let can_start_baseline = state.supports(Feature::StoppedPreviousReleases)
+        && baseline.goal == VersionGoal::Registered
+        && auto_rollback::fallback_version(application).is_some_and(|version| version.number == watch.baseline);
+
+    let can_go_back = application.busy_with().is_none()
+        && (is_baseline_warm || can_start_baseline)
+        && !auto_rollback::would_reopen(state, current, baseline);
     can_go_back.then_some(watch)
 }

@@ -80,6 +80,7 @@ pub(crate) fn hand_over(change: &mut Transition<'_>, id: ApplicationId) {
             None
         };
         application.watch = baseline.map(|baseline| ReleaseWatch { version: switch.to, baseline, since });
+        application.baseline_starts.clear();
 
         if let Some(version) = application.versions.get_mut(&switch.to) {
             version.is_untried = false;

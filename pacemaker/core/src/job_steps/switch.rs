@@ -2,9 +2,9 @@
 //! `Retire`. The first three wait until the routers have acknowledged the routing table of their [`SwitchPhase`].
 //!
 //! A switch does not wait for the requests in flight to the old version, because nothing interrupts them: that version
-//! stays warm and has hostnames of its own, so routers keep it among their backends, and do not report its requests.
-//! When the watch window ends, its instances are withdrawn, and have the drain limit before they are stopped. For a
-//! version that is not kept warm, that begins with the step `retire`.
+//! has hostnames of its own, so routers keep it among their backends, and do not report its requests. With the step
+//! `retire`, its instances are withdrawn, and have the drain limit before they are stopped. For a version that is kept
+//! warm, that begins when the watch window ends.
 //!
 //! So the step `drain` of a switch only waits for requests to instances that left the table entirely. If it waited for
 //! all requests, each deployment of an application with long-lived connections would take as long as the drain limit,
@@ -87,7 +87,7 @@ impl StepLogic for Drain {
     }
 }
 
-/// Keeps the old version warm until the end of the watch window, or stops it.
+/// Stops the old version, or keeps it warm until the end of the watch window.
 pub(crate) struct Retire;
 
 impl StepLogic for Retire {

@@ -36,7 +36,7 @@ use crate::records::backups::orders::BackupOrder;
 use crate::records::definitions::Definition;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, wait_until};
 use crate::records::procedures::{Progress, Return, ReturnStage, Work};
-use crate::releases::warm::stop_warm;
+use crate::releases::warm::{stop_warm, watched_previous};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -281,7 +281,7 @@ fn restore_point(
     work: &mut Return,
 ) -> Result<(), Rejection> {
     enter_step(change, job, StepName::Restore);
-    if change.state.find_application(id)?.warm.is_some() {
+    if watched_previous(change.state, change.state.find_application(id)?).is_some() {
         stop_warm(change, id);
     }
 

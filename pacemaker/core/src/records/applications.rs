@@ -34,7 +34,7 @@ use crate::records::backups::{Backups, LastSet, ProofSchedule};
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
 use crate::records::definitions::{Definition, Previews};
-use crate::records::health::{PageCheck, ReleaseWatch};
+use crate::records::health::{PageCheck, ReleaseWatch, Symptom};
 use crate::records::protection::Protection;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
@@ -88,7 +88,7 @@ pub struct Application {
     #[serialize_always]
     pub warm: Option<Warm>,
     /// Set if the previous version was stopped instead of being kept warm: until then, it is started again if the
-    /// current version keeps crashing.
+    /// current version crashes, fails or hangs. If `warm` is set too, it runs for a comparison.
     pub fallback_until: Option<Timestamp>,
     /// The last log entry that changed the application or one of its instances.
     #[serde(default)]
@@ -236,8 +236,11 @@ pub struct Application {
     pub followed: Option<Box<Definition>>,
     /// The comparison of pages that its job includes.
     pub page_check: Option<PageCheck>,
-    /// Set if the current release is rolled back for failing requests while the previous one is warm.
+    /// Set if the current release is rolled back for failing requests during the watch window.
     pub watch: Option<ReleaseWatch>,
+    /// When the stopped baseline of `watch` was started for a comparison, for each symptom.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub baseline_starts: BTreeMap<Symptom, Timestamp>,
     /// Set while its requests fail or are slow.
     pub trouble: Option<ConditionView>,
     /// The major version of a managed server's live data, if the server has ever had a toolchain.
@@ -529,6 +532,7 @@ impl Application {
             followed: None,
             page_check: None,
             watch: None,
+            baseline_starts: BTreeMap::new(),
             trouble: None,
             update: None,
             update_sets: BTreeMap::new(),

@@ -32,7 +32,7 @@ pub struct Cluster {
 /// The cluster's time limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
-    /// How long the previous version stays warm after a switch, for an instant rollback.
+    /// How long a new version may be rolled back automatically, and how long a warm version keeps running.
     pub watch_window: Span,
     /// How long a switch waits for requests in flight to the old version.
     pub drain_limit: Span,

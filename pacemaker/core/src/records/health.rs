@@ -27,3 +27,12 @@ pub struct ReleaseWatch {
     /// The time of the switch.
     pub since: Timestamp,
 }
+
+/// The way in which a watched release looks worse than its baseline did before the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Symptom {
+    /// More of its requests fail.
+    Errors,
+    /// One of its instances hangs.
+    Hang,
+}

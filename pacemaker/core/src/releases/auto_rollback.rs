@@ -49,18 +49,29 @@ fn working_previous<'a>(
     application: &'a Application,
     now: Timestamp,
 ) -> Option<(&'a Version, Timestamp)> {
-    if let Some(warm) = application.warm {
-        let version = application.versions.get(&warm.version)?;
-        let works = has_reached(state, application, warm.version, Level::Healthy)
-            && crashes::has_stayed_up(state, application, warm.version);
-        return works.then_some((version, warm.until));
+    if let Some(until) = application.fallback_until {
+        let version = fallback_version(application)?;
+        let has_crashed_again =
+            application.warm.is_some() && !crashes::has_stayed_up(state, application, version.number);
+        let works = crashes::has_served_well(version) && !has_crashed_again;
+        return (works && now < until).then_some((version, until));
     }
 
-    let until = application.fallback_until.filter(|until| now < *until)?;
+    let warm = application.warm?;
+    let version = application.versions.get(&warm.version)?;
+    let works = has_reached(state, application, warm.version, Level::Healthy)
+        && crashes::has_stayed_up(state, application, warm.version);
+    works.then_some((version, warm.until))
+}
+
+/// The previous version that the last switch has stopped, if it can be started again.
+pub(crate) fn fallback_version(application: &Application) -> Option<&Version> {
+    application.fallback_until?;
     let version = application.versions.get(&application.previous?)?;
+
     // A rollback would create a deleted service again, without its data.
     let has_services = version.spec.services.is_empty() || version.credentials.is_some();
-    (has_services && crashes::has_served_well(version)).then_some((version, until))
+    has_services.then_some(version)
 }
 
 /// True if an earlier release would reopen a type or a TCP port that the current release has closed.
@@ -114,11 +125,6 @@ pub(crate) fn roll_back(change: &mut Transition<'_>, id: ApplicationId, from: Ve
     if let Some(crashing) = change.version(id, from) {
         crashing.crash_output = output;
     }
-
-    // If the stopped version does not start again, another attempt would not help.
-    if let Some(application) = change.application(id) {
-        application.fallback_until = None;
-    }
     Ok(())
 }
 
@@ -139,6 +145,11 @@ pub(crate) fn roll_back_automatically(
     }
     if let Some(version) = change.version(target.application, from) {
         version.auto_rollback_reason = Some(reason);
+    }
+
+    // If the stopped version does not start again, another attempt would not help.
+    if let Some(application) = change.application(target.application) {
+        application.fallback_until = None;
     }
     Ok(())
 }

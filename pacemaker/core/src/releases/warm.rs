@@ -1,13 +1,18 @@
-//! The previous version after a switch: it stays warm for a while, for an instant rollback, or it stops.
+//! The previous version after a switch: it stops after its last request, so that its timers do not run next to those
+//! of its successor. It stays warm for an instant rollback only if it has no timers, or if its owner asks for that.
 
 use common::api::VersionState;
+use common::application::{InstanceTypeSpec, Program};
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobKind};
+use common::manifest;
+use common::protocol::Feature;
 use common::time::Timestamp;
 
+use crate::health::baseline::comparison_end;
 use crate::jobs::lifecycle::is_busy_with;
 use crate::limits::REGISTERED_VERSIONS_KEPT;
-use crate::records::applications::{Application, Switch, VersionGoal, Warm};
+use crate::records::applications::{Application, Switch, Version, VersionGoal, Warm};
 use crate::records::outcome::{Rejection, stale};
 use crate::releases::versions::{set_version_goal, set_version_state};
 use crate::replay::ReplayRule;
@@ -19,7 +24,7 @@ use crate::transition::Transition;
 enum Retirement {
     /// It stays warm.
     Warm,
-    /// It stops, because the new version asks for that. It is started again if the new version keeps crashing.
+    /// It stops, and is started again if the new version crashes, fails or hangs.
     Fallback,
     /// It stops, because the switch has rolled it back.
     Rejected,
@@ -40,8 +45,32 @@ fn retirement_of(state: &State, application: &Application, switch: Switch) -> Re
         return Retirement::Rejected;
     }
 
-    let stops_previous = application.versions.get(&switch.to).is_some_and(|next| next.spec.stops_previous_release);
-    if stops_previous && switch.from.is_some() { Retirement::Fallback } else { Retirement::Warm }
+    let previous = switch.from.and_then(|number| application.versions.get(&number));
+    match (previous, application.versions.get(&switch.to)) {
+        (Some(previous), Some(next)) if must_stop(state, previous, next) => Retirement::Fallback,
+        _ => Retirement::Warm,
+    }
+}
+
+/// True if a replaced version does not stay warm. The new version has its owner's latest choice.
+fn must_stop(state: &State, previous: &Version, next: &Version) -> bool {
+    if next.spec.stops_previous_release {
+        return true;
+    }
+
+    state.supports(Feature::StoppedPreviousReleases)
+        && previous.types().any(|spec| could_run_timers(previous, spec))
+        && !manifest::keeps_warm(&next.manifest, &next.overrides)
+}
+
+/// True if a type of a warm version could run the application's code between requests.
+fn could_run_timers(version: &Version, spec: &InstanceTypeSpec) -> bool {
+    let stops_at_switch = spec.standalone || spec.exclusive;
+    let has_instances = version.quantity(&spec.name) > 0 && !version.untouched.contains(&spec.name);
+    // A PHP site is served from its files too, and runs code only during a request.
+    let serves_files = spec.static_files.is_some() || matches!(spec.runtime.program, Program::Static { .. });
+
+    has_instances && !stops_at_switch && !serves_files
 }
 
 /// Keeps the version that a switch has replaced warm, or stops it. Its instances finish their requests first.
@@ -75,7 +104,21 @@ pub(crate) fn retire_previous_version(change: &mut Transition<'_>, id: Applicati
     deregister_old_versions(change, id);
 }
 
-/// Ends the watch window.
+/// The previous version and the end of its time, while it is warm or may be started again.
+pub fn watched_previous(state: &State, application: &Application) -> Option<Warm> {
+    if application.warm.is_some() || !state.supports(Feature::StoppedPreviousReleases) {
+        return application.warm;
+    }
+    Some(Warm { version: application.previous?, until: application.fallback_until? })
+}
+
+/// When the leader stops the warm version, or ends the watch window of a stopped version.
+pub fn warm_deadline(state: &State, application: &Application) -> Option<Timestamp> {
+    let until = watched_previous(state, application)?.until;
+    Some(comparison_end(state, application).map_or(until, |end| end.min(until)))
+}
+
+/// Ends the watch window, or only the comparison for which the previous version was started.
 pub(crate) fn end_warm(
     change: &mut Transition<'_>,
     id: ApplicationId,
@@ -86,11 +129,16 @@ pub(crate) fn end_warm(
     let Some(application) = change.state.applications.get(&id) else {
         return Err(stale(format!("there is no application {id}")));
     };
-    if application.warm != Some(expected) || is_busy_with(change.state, application, version) {
+    if watched_previous(change.state, application) != Some(expected) || is_busy_with(change.state, application, version)
+    {
         return Err(stale(format!("release {version} is not warm until then")));
     }
 
+    let remaining_window = application.fallback_until.filter(|_| application.warm.is_some());
     stop_warm(change, id);
+    if let Some(application) = change.application(id) {
+        application.fallback_until = remaining_window;
+    }
     deregister_old_versions(change, id);
     Ok(())
 }

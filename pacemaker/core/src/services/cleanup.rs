@@ -12,7 +12,7 @@ use crate::instances::desired::has_no_process;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::service_kinds::check_service;
 use crate::lookups::services;
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Rotation;
 use crate::releases::change::settings_of_application;
@@ -80,8 +80,10 @@ impl DeleteService {
             let argument = state.application_argument(application.id);
             let advice = if is_current(&version) {
                 "deploy a release without it first, or use `pm service detach`".to_owned()
-            } else {
+            } else if version.goal == VersionGoal::Running {
                 format!("it runs for a while longer, or until `pm release stop {argument} {number}`")
+            } else {
+                "try again when it has finished its last requests and tasks".to_owned()
             };
 
             let name = &application.name;

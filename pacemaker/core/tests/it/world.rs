@@ -99,6 +99,8 @@ pub(crate) struct World {
     pub(crate) rows: BTreeMap<(ApplicationId, ServiceName), Vec<u64>>,
     /// The rows in each backup.
     pub(crate) backed_up_rows: BTreeMap<Digest, Vec<u64>>,
+    /// True if the manifests of deployments say `keep_warm: true`, so that two releases run after a switch.
+    pub(crate) keeps_warm: bool,
     pub(crate) is_traced: bool,
     index: u64,
     packages: u64,
@@ -132,6 +134,7 @@ impl World {
             stopped_by_platform: BTreeSet::new(),
             rows: BTreeMap::new(),
             backed_up_rows: BTreeMap::new(),
+            keeps_warm: true,
             is_traced: false,
             index: 0,
             packages: 0,
@@ -220,7 +223,7 @@ impl World {
         let outcome = self.apply(&Command::Deploy(Deploy {
             workspace: default_workspace(),
             spec: Box::new(spec.clone()),
-            manifest: String::new(),
+            manifest: if self.keeps_warm { "application: {keep_warm: true}".to_owned() } else { String::new() },
             source,
             promote,
             cron_key: None,

@@ -7,6 +7,7 @@ use common::id::{ApplicationId, InstanceId};
 use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_core::health::watch::watch_of;
+use pacemaker_core::records::health::Symptom;
 use pacemaker_views::health::PageSource;
 use pacemaker_views::health::hung::{self, HangSuspect, restart_delay};
 use tokio::time::Instant;
@@ -70,9 +71,14 @@ impl HungInstances {
             let watch = self.0.replica.read(|state| watch_of(state, id));
             if let Some(watch) = watch
                 && watch.version == source.backend.version
-                && self.0.is_baseline_better(id).await
             {
-                self.0.roll_back(id, watch, reason.clone()).await;
+                // The instance must still hang when the old release is up, or the cause may have ended meanwhile.
+                if self.0.start_baseline(id, watch, Symptom::Hang).await {
+                    return None;
+                }
+                if self.0.is_baseline_better(id).await {
+                    self.0.roll_back(id, watch, reason.clone()).await;
+                }
             }
             self.0.kill(source, &reason).await;
             return Some(id);

@@ -11,7 +11,7 @@ use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTrouble};
 use pacemaker_core::health::watch::watch_of;
-use pacemaker_core::records::health::ReleaseWatch;
+use pacemaker_core::records::health::{ReleaseWatch, Symptom};
 use pacemaker_raft::Replica;
 use pacemaker_views::notifications::figures::Traffic;
 use pacemaker_views::releases::weights::verdict::{WINDOW, more_errors};
@@ -136,6 +136,9 @@ impl Duty for ReleaseWatches {
 
     async fn attempt(&self, &mut (id, watch): &mut Self::Task) -> AttemptOutcome {
         if self.compare(id, watch).await.is_none() {
+            return AttemptOutcome::Done;
+        }
+        if self.0.start_baseline(id, watch, Symptom::Errors).await {
             return AttemptOutcome::Done;
         }
 

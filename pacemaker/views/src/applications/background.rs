@@ -13,7 +13,8 @@ use pacemaker_core::records::applications::{Application, Version};
 
 /// The warm release. None if nothing of it keeps running, because it has only workers and exclusive types.
 pub(super) fn warm_release(state: &State, application: &Application) -> Option<WarmRelease> {
-    let warm = application.warm?;
+    // A release that was started for a comparison is not kept warm.
+    let warm = application.warm.filter(|_| application.fallback_until.is_none())?;
     let version = application.versions.get(&warm.version)?;
 
     let keeps_running = version.types().any(|spec| {

@@ -1,9 +1,10 @@
-//! Plans automatic rollbacks, and stops releases that have been kept warm long enough.
+//! Plans automatic rollbacks, and the end of the time in which they may happen.
 
 use pacemaker_core::action::Action;
 use pacemaker_core::jobs::lifecycle::is_busy_with;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::releases::auto_rollback;
+use pacemaker_core::releases::warm::{warm_deadline, watched_previous};
 
 use crate::plan_builder::PlanBuilder;
 
@@ -14,9 +15,11 @@ pub(crate) fn plan_rollback(new_plan: &PlanBuilder<'_>, application: &Applicatio
     Some(Action::AutoRollback { application: application.id, from })
 }
 
-/// Plans to stop the warm release once its time is up, unless a job is using it.
+/// Plans to stop the warm release, or to end the watch window, once its time is up. A job that uses the release
+/// comes first.
 pub(crate) fn plan_warm(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
-    let warm = application.warm?;
-    let is_due = new_plan.now >= warm.until && !is_busy_with(new_plan.state, application, warm.version);
+    let warm = watched_previous(new_plan.state, application)?;
+    let deadline = warm_deadline(new_plan.state, application)?;
+    let is_due = new_plan.now >= deadline && !is_busy_with(new_plan.state, application, warm.version);
     is_due.then_some(Action::EndWarm { application: application.id, version: warm.version, until: warm.until })
 }

@@ -11,7 +11,7 @@ git commit --quiet --all --message 'Show the prices'
 pm deploy
 
 cd
-show 'pm release list' --until '^r1 .* ready'
+show 'pm release list' --until '^r2 .* ready .*web=0/1'
 show 'pm rollback'
 show 'pm restart'
 

@@ -14,5 +14,5 @@ show 'pm service import'
 
 pm service rotate shop db
 show 'pm service detach'
-pm release stop shop 3
+eventually prints '^r3 .* ready .*web=0/1' pm release list shop
 show 'pm service delete' --with --yes

@@ -129,7 +129,7 @@ struct DatabaseQueue {
 impl DatabaseQueue {
     fn find(&self, survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
         let in_server = background::rails_queue_in_server(survey.source, draft);
-        if in_server.is_some_and(|work| Some(work.library.as_str()) == self.name_in_server) {
+        if in_server.is_some() && in_server == self.name_in_server {
             return Some(Work::without_programs());
         }
         let place = adapter_place(survey, self.adapter)?;

@@ -4,8 +4,8 @@ use common::pattern::{compile, pattern};
 
 use super::table::{self, Placement, QueuePackage};
 use super::{BackgroundRole, UsedQueue, declared, node};
+use crate::draft::Draft;
 use crate::draft::member::MemberQueue;
-use crate::draft::{Draft, Process};
 use crate::needs::{Survey, background, language};
 use crate::source::Source;
 
@@ -52,19 +52,14 @@ fn loads_consumer(survey: &Survey<'_>, code_pattern: &str) -> bool {
     survey.code.matches(&consumer).any(|call| imports_worker || !pattern!(r"(?i)worker").is_match(&call.file.path))
 }
 
-/// Records the library in each process. `background` writes the line of a process that gets requests.
+/// Says which process runs a library's tasks: the first that gets requests, or else the first worker.
 fn report_inside_web(used: &UsedQueue, draft: &mut Draft) {
     let name = used.queue.name;
-    for process in &mut draft.processes {
-        process.add_background_work(name, &used.file);
-    }
-
     if draft.is_member {
         draft.member_queues.push(MemberQueue::new(name, &used.file, None));
-    } else if draft.processes.iter().all(|process| process.is_worker)
-        && let Some(first) = draft.processes.first()
-    {
-        draft.explain(&used.file, format!("`{}` probably runs the tasks of {name}", first.name));
+    } else if let Some(process) = draft.processes.iter().min_by_key(|process| process.is_worker) {
+        let runner = process.name.clone();
+        explain_runner(&runner, name, &used.file, draft);
     }
 }
 
@@ -111,7 +106,7 @@ pub(in crate::needs) fn report_workspace(source: &Source<'_>, draft: &mut Draft)
             .or_else(|| worker.as_ref().filter(|_| is_in_library));
 
         match (runner, &queue.warning) {
-            (Some(runner), _) => report_member(runner, queue.name, &queue.place, draft),
+            (Some(runner), _) => explain_runner(runner, queue.name, &queue.place, draft),
             (None, Some(warning)) if uses().all(|other| other.warning.is_some()) => {
                 draft.warn(format!("{}: {warning}", queue.place));
             }
@@ -132,17 +127,12 @@ pub(in crate::needs) fn report_workspace(source: &Source<'_>, draft: &mut Draft)
         }
         let first = || draft.processes.first().filter(|_| queue.example.is_empty()).map(|first| first.name.clone());
         match worker.clone().or_else(first) {
-            Some(runner) => report_member(&runner, queue.name, file, draft),
+            Some(runner) => explain_runner(&runner, queue.name, file, draft),
             None => warn(queue, file, queue.example, draft),
         }
     }
 }
 
-fn report_member(runner: &str, library: &str, place: &str, draft: &mut Draft) {
-    // `background` writes the line of a process that gets requests.
-    let has_line =
-        |process: &Process| process.name == runner && !process.is_worker && process.background_work.is_some();
-    if !draft.processes.iter().any(has_line) {
-        draft.explain(place, format!("`{runner}` probably runs the tasks of {library}"));
-    }
+fn explain_runner(runner: &str, library: &str, place: &str, draft: &mut Draft) {
+    draft.explain(place, format!("`{runner}` probably runs the tasks of {library}"));
 }

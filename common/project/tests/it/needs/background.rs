@@ -1,9 +1,9 @@
-//! Crons from the files of other platforms, and schedulers or queues inside `web`.
+//! Crons from the files of other platforms, and schedulers inside `web`.
 
 use common::manifest;
 use project::{Approach, ExistingApplication};
 
-use super::{FLASK, Files, assert_has, check, plan_for};
+use super::{FLASK, Files, check};
 use crate::projects::detect_with;
 
 const RENDER: &str = "services:
@@ -11,10 +11,6 @@ const RENDER: &str = "services:
   - {type: cron, name: Nightly backup, runtime: python, schedule: '0 3 * * *', startCommand: python backup.py}
 ";
 const SCHEDULED_FLASK: &Files<'_> = &[("requirements.txt", "flask\nAPScheduler==3.10.4\n"), ("app.py", FLASK)];
-
-fn rails<'a>(path: &'a str, text: &'a str) -> [(&'a str, &'a str); 3] {
-    [("Gemfile", "gem 'puma'\n"), ("Procfile", "web: bundle exec puma\n"), (path, text)]
-}
 
 #[test]
 fn cron_of_render_keeps_its_name_and_its_twelve_hours() {
@@ -48,41 +44,13 @@ fn crons_of_dokku_are_named_after_their_commands_and_may_run_for_a_day() {
 }
 
 #[test]
-fn scheduler_inside_web_stops_the_previous_release() {
+fn scheduler_runs_inside_web_unless_a_worker_is_named_like_it() {
     let node = r#"{"scripts": {"start": "node app.js"}, "dependencies": {"node-cron": "3"}}"#;
-    let go = "module shop\n\nrequire github.com/robfig/cron/v3 v3.0.1\n";
-
-    check(
-        SCHEDULED_FLASK,
-        &["keep_warm: false", "requirements.txt: `web` probably runs background tasks with apscheduler"],
-    );
-    check(&[("package.json", node)], &["keep_warm: false", "with node-cron"]);
-    check(&[("go.mod", go), ("main.go", "package main\n")], &["keep_warm: false", "with robfig/cron"]);
-}
-
-#[test]
-fn scheduler_or_queue_outside_of_web_leaves_the_previous_release_warm() {
     let with_clock = "web: python app.py\nclock: python clock.py\n";
-    let with_worker = "web: node app.js\nworker: node worker.js\n";
-    let indirect = "module shop\n\nrequire github.com/robfig/cron/v3 v3.0.1 // indirect\n";
 
-    check(&[("requirements.txt", "apscheduler\n"), ("Procfile", with_clock)], &["!warm"]);
-    check(&[("package.json", r#"{"dependencies": {"bullmq": "5"}}"#), ("Procfile", with_worker)], &["!warm"]);
-    check(&[("go.mod", indirect), ("main.go", "package main\n")], &["!warm"]);
-}
-
-#[test]
-fn queue_of_rails_counts_only_if_it_runs_in_the_server() {
-    let generated = rails("config/puma.rb", "plugin :solid_queue if ENV[\"SOLID_QUEUE_IN_PUMA\"]\n");
-    let variables = [("SOLID_QUEUE_IN_PUMA".to_owned(), "true".to_owned())];
-    let in_puma = ExistingApplication { variables: variables.into(), ..ExistingApplication::default() };
-    let production = "config/environments/production.rb";
-
-    check(&generated, &["!warm"]);
-    assert_has(&plan_for(&generated, &in_puma), &["keep_warm: false", "config/puma.rb:1: `web`"]);
-    check(&rails("config/puma.rb", "plugin :solid_queue\n"), &["keep_warm: false", "with Solid Queue"]);
-    check(&rails(production, "config.good_job.execution_mode = :async\n"), &["keep_warm: false", "with GoodJob"]);
-    check(&rails(production, "config.good_job.execution_mode = :external\n"), &["!warm"]);
+    check(SCHEDULED_FLASK, &["requirements.txt: `web` probably runs the tasks of apscheduler"]);
+    check(&[("package.json", node)], &["`web` probably runs the tasks of node-cron"]);
+    check(&[("requirements.txt", "apscheduler\n"), ("Procfile", with_clock)], &["!`web` probably runs"]);
 }
 
 #[test]

@@ -68,12 +68,7 @@ fn queues_of_an_image_are_named_although_their_list_is_in_a_directory() {
 
     check_best(
         &files,
-        &[
-            "backend/requirements.txt: no worker runs for Celery",
-            "probably runs background tasks with apscheduler",
-            "keep_warm: false",
-            "!Huey",
-        ],
+        &["backend/requirements.txt: no worker runs for Celery", "probably runs the tasks of apscheduler", "!Huey"],
     );
 }
 

@@ -2,7 +2,7 @@
 
 use super::{FLASK, check};
 
-const SCHEDULER: &str = "background tasks with schedule";
+const SCHEDULER: &str = "runs the tasks of schedule";
 
 #[test]
 fn keyword_is_not_taken_for_a_package() {

@@ -79,8 +79,8 @@ fn worker_file_that_nothing_loads_is_not_said_to_run_inside_web() {
     let package = r#"{"scripts": {"start": "node app.js"}, "dependencies": {"bullmq": "5", "node-cron": "3"}}"#;
     let files = |server| [("package.json", package), ("app.js", server), ("worker.js", "new Worker('mail', send)")];
 
-    check(&files(""), &["no worker runs for bullmq", "tasks with node-cron,"]);
-    check(&files("require('./worker')"), &["!no worker", "tasks with bullmq, node-cron,"]);
+    check(&files(""), &["no worker runs for bullmq", "runs the tasks of node-cron"]);
+    check(&files("require('./worker')"), &["!no worker", "`web` probably runs the tasks of bullmq"]);
 }
 
 #[test]

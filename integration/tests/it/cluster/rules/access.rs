@@ -47,7 +47,8 @@ async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Res
 async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_rules() -> Result<()> {
     let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
-    shop.cluster.deploy(&web).await?;
+    // Only a release that still runs has a hostname of its own.
+    shop.cluster.deploy(web.set("/application/keep_warm", true.into())?).await?;
     let host = shop.cluster.host("shop");
     let get = |router, host: String| shop.client.get(shop.url(router, "/")).header("host", host);
 

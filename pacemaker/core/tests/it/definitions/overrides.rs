@@ -57,19 +57,23 @@ fn unknown_keys_and_invalid_values_are_refused() {
 }
 
 #[test]
-fn previous_release_stays_warm_unless_the_manifest_or_an_override_turns_that_off() {
-    for (line, value, is_stopped) in [
-        ("", None, false),
-        ("keep_warm: false", None, true),
-        ("", Some("false"), true),
-        ("", Some("off"), true),
-        ("keep_warm: false", Some("true"), false),
+fn keep_warm_of_an_override_wins_over_the_manifest() {
+    for (line, value, expected) in [
+        ("", None, None),
+        ("keep_warm: false", None, Some(false)),
+        ("keep_warm: true", None, Some(true)),
+        ("", Some("off"), Some(false)),
+        ("", Some("true"), Some(true)),
+        ("keep_warm: true", Some("false"), Some(false)),
+        ("keep_warm: false", Some("true"), Some(true)),
     ] {
         let overrides = value.map(|value| with_override("keep-warm", value).overrides).unwrap_or_default();
+        let text = manifest(line, "", "");
 
-        let spec = parse_with(&manifest(line, "", ""), &overrides).unwrap().spec;
+        let spec = parse_with(&text, &overrides).unwrap().spec;
 
-        assert_eq!(spec.stops_previous_release, is_stopped, "{line} with {value:?}");
+        assert_eq!(spec.stops_previous_release, expected == Some(false), "{line} with {value:?}");
+        assert_eq!(common::manifest::keeps_warm(&text, &overrides), expected == Some(true), "{line} with {value:?}");
         assert!(!spec.skips_comparison);
     }
 }

@@ -139,6 +139,7 @@ impl Simulation {
         let mut random = Random::new(seed);
         let nodes = random.between(1, 4);
         let mut world = World::with_protocol(ProtocolVersion::PREVIOUS, seed, nodes);
+        world.keeps_warm = seed.is_multiple_of(2);
 
         // These times do not use the world's generator, because the regression seeds depend on its sequence.
         let upgraded = world.now.after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));

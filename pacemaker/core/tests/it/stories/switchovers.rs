@@ -1,6 +1,7 @@
 //! From one version to the next and back, warm, exclusive, acknowledged.
 
 mod crashes;
+mod previous;
 pub(super) mod rollbacks;
 
 use common::api::VersionState;

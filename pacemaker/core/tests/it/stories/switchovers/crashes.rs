@@ -76,8 +76,9 @@ fn crashing_worker_is_rolled_back_with_its_error_and_the_scaled_quantities() {
 fn crashing_release_is_rolled_back_although_the_previous_one_has_stopped() {
     for instance_type in ["web", "work"] {
         let mut world = World::new(101, 1);
+        world.keeps_warm = false;
         world.deploy_ok(&with_worker());
-        let second = world.deploy_ok(&without_warmth());
+        let second = world.deploy_ok(&with_worker());
         world.run_for(500);
 
         keep_crashing(&mut world, second, instance_type);
