@@ -8,23 +8,19 @@ use common::api::VersionState;
 use common::application::InstanceTypeSpec;
 use common::id::ApplicationId;
 use common::protocol::Feature;
-use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::applications::checks::{check_instances, wanted_instances};
 use crate::health::pages::has_pages;
 use crate::health::watch::watch_of;
-use crate::instances::progress::is_type_settled;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::{Application, Version, VersionGoal, Warm};
+use crate::records::applications::{Version, VersionGoal, Warm};
 use crate::records::health::{ReleaseWatch, Symptom};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::releases::versions::{set_version_goal, set_version_state};
+use crate::releases::warm::COMPARISON_PERIOD;
 use crate::state::State;
 use crate::transition::Transition;
-
-/// How long the baseline runs once it is up. That is enough to fill its caches and to compare it twice.
-pub const COMPARISON_PERIOD: Span = Span::seconds(30);
 
 /// Starts the baseline of a watch for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,28 +83,4 @@ impl LogCommand for StartBaseline {
         }
         Ok(Outcome::Done)
     }
-}
-
-/// The release that runs only for a comparison. A release that has stayed warm since the switch is no fallback.
-fn started_baseline(application: &Application) -> Option<&Version> {
-    application.fallback_until?;
-    application.versions.get(&application.warm?.version)
-}
-
-/// True while the instances of a started baseline have neither come up nor failed.
-pub fn is_baseline_starting(state: &State, application: &Application) -> bool {
-    started_baseline(application)
-        .is_some_and(|baseline| baseline.types().any(|spec| !is_type_settled(state, application, baseline, spec)))
-}
-
-/// When a started baseline has run long enough. None while it is starting.
-pub(crate) fn comparison_end(state: &State, application: &Application) -> Option<Timestamp> {
-    let baseline = started_baseline(application)?;
-    if is_baseline_starting(state, application) {
-        return None;
-    }
-
-    let starts = application.baseline_starts.values().copied();
-    let up_since = state.instances_of(baseline).map(|instance| instance.since).chain(starts).max()?;
-    Some(up_since.after(COMPARISON_PERIOD))
 }

@@ -7,9 +7,9 @@ use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobKind};
 use common::manifest;
 use common::protocol::Feature;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 
-use crate::health::baseline::comparison_end;
+use crate::instances::progress::is_type_settled;
 use crate::jobs::lifecycle::is_busy_with;
 use crate::limits::REGISTERED_VERSIONS_KEPT;
 use crate::records::applications::{Application, Switch, Version, VersionGoal, Warm};
@@ -18,6 +18,10 @@ use crate::releases::versions::{set_version_goal, set_version_state};
 use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
+
+/// How long a release that was started for a comparison runs once it is up: enough to fill its caches, and to compare
+/// it twice.
+pub const COMPARISON_PERIOD: Span = Span::seconds(30);
 
 /// What happens to the version that a switch has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +120,30 @@ pub fn watched_previous(state: &State, application: &Application) -> Option<Warm
 pub fn warm_deadline(state: &State, application: &Application) -> Option<Timestamp> {
     let until = watched_previous(state, application)?.until;
     Some(comparison_end(state, application).map_or(until, |end| end.min(until)))
+}
+
+/// The release that runs only for a comparison. Only a release that the switch has stopped has `fallback_until`.
+fn started_baseline(application: &Application) -> Option<&Version> {
+    application.fallback_until?;
+    application.versions.get(&application.warm?.version)
+}
+
+/// True while the instances of a started baseline have neither come up nor failed.
+pub fn is_baseline_starting(state: &State, application: &Application) -> bool {
+    started_baseline(application)
+        .is_some_and(|baseline| baseline.types().any(|spec| !is_type_settled(state, application, baseline, spec)))
+}
+
+/// When a started baseline has run long enough. None while it is starting.
+fn comparison_end(state: &State, application: &Application) -> Option<Timestamp> {
+    let baseline = started_baseline(application)?;
+    if is_baseline_starting(state, application) {
+        return None;
+    }
+
+    let starts = application.baseline_starts.values().copied();
+    let up_since = state.instances_of(baseline).map(|instance| instance.since).chain(starts).max()?;
+    Some(up_since.after(COMPARISON_PERIOD))
 }
 
 /// Ends the watch window, or only the comparison for which the previous version was started.

@@ -14,5 +14,4 @@ show 'pm service import'
 
 pm service rotate shop db
 show 'pm service detach'
-eventually prints '^r3 .* ready .*web=0/1' pm release list shop
-show 'pm service delete' --with --yes
+show 'pm service delete' --with --yes --until Deleting

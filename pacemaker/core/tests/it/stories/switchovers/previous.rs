@@ -5,10 +5,10 @@ use common::id::ApplicationId;
 use common::job::JobState;
 use common::protocol::ProtocolVersion;
 use pacemaker_core::command::{Command, FailRelease, PromoteVersion, StartBaseline};
-use pacemaker_core::health::baseline::{COMPARISON_PERIOD, is_baseline_starting};
 use pacemaker_core::health::watch::watch_of;
 use pacemaker_core::records::health::{ReleaseWatch, Symptom};
 use pacemaker_core::records::users::Author;
+use pacemaker_core::releases::warm::{COMPARISON_PERIOD, is_baseline_starting};
 use pacemaker_views::health::watch::counter_checks;
 
 use super::rollbacks::settled_processes;
