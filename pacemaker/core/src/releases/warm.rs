@@ -1,5 +1,7 @@
-//! The previous version after a switch: it stops after its last request, so that its timers do not run next to those
-//! of its successor. It stays warm for an instant rollback only if it has no timers, or if its owner asks for that.
+//! The previous version after a switch: it stops, or it stays warm for an instant rollback.
+//!
+//! Its timers must not run next to those of its successor. So it stays warm only if it runs no code between requests,
+//! or if its owner asks for that.
 
 use common::api::VersionState;
 use common::application::{InstanceTypeSpec, Program};
