@@ -14,5 +14,4 @@ show 'pm service import'
 
 pm service rotate shop db
 show 'pm service detach'
-pm release stop shop 3
-show 'pm service delete' --with --yes
+show 'pm service delete' --with --yes --until Deleting
