@@ -230,6 +230,7 @@ impl Job {
     /// What remains of a job that was not completed, in words.
     pub fn describe_leftovers(&self) -> &'static str {
         let has_started = |name: StepName| self.steps.iter().any(|step| step.name == name && step.started.is_some());
+        let has_failed_backup = self.failure.as_ref().is_some_and(|failure| failure.code == "backup_failed");
 
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
@@ -248,7 +249,7 @@ impl Job {
              `pm service show` the backups"
         } else if self.is_safe_update() && has_started(StepName::BackUp) {
             "the previous release stays current: `pm status` shows when it runs again"
-        } else if has_started(StepName::Release) {
+        } else if has_started(StepName::Release) && !has_failed_backup {
             "what the job had started has been stopped, but the changes made by its release commands remain"
         } else {
             "what the job had started has been undone"

@@ -181,6 +181,13 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
     })
 }
 
+/// True if the manifest sets `backup_first: false`, which also turns off the backup before release commands.
+pub fn declines_backups(text: &str) -> bool {
+    let root = yaml::build(text, &mut Faults::default());
+    let Some(application) = root.as_ref().and_then(|root| root.get("application")) else { return false };
+    matches!(read::is_turned_off(application, "backup_first"), Ok(true))
+}
+
 /// The manifest with the application's name replaced, and everything else as it was written. None if it has no name.
 pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;

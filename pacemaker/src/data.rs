@@ -43,6 +43,7 @@ use pacemaker_core::data::jobs::{self, DueOrder, job_of_order};
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
+use pacemaker_views::data::backups::releases::is_awaited_by_change;
 use tokio::sync::oneshot;
 
 use self::waiting::{BackupPermits, with_permit};
@@ -55,6 +56,8 @@ use crate::storage::blobs::{JobLogs, Packages};
 
 pub(crate) use self::archives::Archiver;
 pub(crate) use self::archives::recovery::Recoveries;
+pub(crate) use self::backups::releases::ReleaseBackups;
+use self::backups::storage::Destination;
 pub(crate) use self::backups::storage::read;
 pub(crate) use self::backups::test_restore::TestRestores;
 pub(crate) use self::backups::upkeep::{BackupSchedule, Discards};
@@ -246,7 +249,7 @@ impl BackupRunner {
 
         let BackupPermits { backups, restores, .. } = &*self.permits;
         match &due.order.kind {
-            OrderKind::BackUp(_) => Ok(Some(with_permit(backups, self.create_backup(attempt)).await?)),
+            OrderKind::BackUp(_) => Ok(Some(with_permit(backups, self.back_up(attempt)).await?)),
             OrderKind::Adopt(object) => Ok(Some(with_permit(restores, self.adopt(&object.place)).await?)),
             OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
                 with_permit(restores, self.restore(attempt)).await
@@ -268,8 +271,43 @@ impl BackupRunner {
         }
     }
 
+    /// Makes a backup. If a change waits for it and the bucket fails, the pacemakers keep it.
+    async fn back_up(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
+        let Attempt { due, tried } = attempt;
+        let (bucket, is_awaited) =
+            self.context.read(|state| (state.buckets().current, is_awaited_by_change(state, due)));
+        let Some(bucket) = bucket.filter(|_| is_awaited) else {
+            return Box::pin(self.create_backup(Attempt { due, tried }, Destination::Configured)).await;
+        };
+
+        let in_bucket = match self.check_bucket_responds(bucket).await {
+            Ok(()) => Box::pin(self.create_backup(Attempt { due, tried: &mut *tried }, Destination::Configured)).await,
+            Err(error) => Err(error),
+        };
+        let bucket_error = match in_bucket {
+            Ok(stored) => return Ok(stored),
+            Err(error) => error,
+        };
+
+        tracing::warn!(
+            application = %due.application,
+            service = %due.service,
+            error = %bucket_error,
+            "could not back up into the bucket: trying the pacemakers"
+        );
+        self.log(due, &format!("could not back up into the bucket, so trying the pacemakers: {bucket_error}")).await;
+        let on_pacemakers = Box::pin(self.create_backup(Attempt { due, tried }, Destination::Pacemakers)).await;
+        on_pacemakers.map_err(|error| {
+            if error.to_string() == bucket_error.to_string() {
+                return error;
+            }
+            let prefix = format!("in the bucket: {bucket_error}; on the pacemakers");
+            ServiceError::from(error).with_prefix(&prefix).into()
+        })
+    }
+
     /// Makes a backup and stores it.
-    async fn create_backup(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
+    async fn create_backup(&self, attempt: Attempt<'_>, destination: Destination) -> io::Result<StoredObject> {
         let due = attempt.due;
         let started = self.context.replica.now();
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
@@ -290,7 +328,7 @@ impl BackupRunner {
             bytes = bytes.chain(output(client, on_end)).boxed();
         }
 
-        let mut stored = self.store(due, bytes).await?;
+        let mut stored = self.store_in(destination, due, bytes).await?;
         let BackupReport { consistency, mut warnings } = report.try_recv().unwrap_or_default();
         warnings.extend(export.warning);
         for warning in &warnings {

@@ -31,7 +31,7 @@ use crate::data::backups::cluster::ScheduledBackups;
 use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
     Archiver, BackupSchedule, DataDrains, DatabaseChecks, Discards, FileStandbys, JobProgress, OldDataDeletions,
-    Recoveries, Rescues, TestRestores, Upgrades,
+    Recoveries, ReleaseBackups, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
@@ -313,6 +313,7 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(backups.clone());
     duties.start(Archiver::new(&backups));
     duties.start(Recoveries(backups.clone()));
+    duties.start(ReleaseBackups(backups.clone()));
     duties.start(Discards(backups.clone()));
     duties.start(DatabaseChecks(backups.clone()));
     duties.start(TestRestores(backups.clone()));

@@ -150,6 +150,8 @@ pub enum VersionAction {
     Stop,
     /// Send it the requests for the application's hostnames.
     Promote,
+    /// Promote it without the backup that precedes its release commands.
+    PromoteWithoutBackup,
     /// Remove its instances.
     Deregister,
     /// Roll back to it. This is refused if a rollback would now lead to another version.

@@ -33,6 +33,9 @@ pub enum BackupReason {
     Upload,
     /// It was recovered from the archive, and has the data of an earlier time.
     Recovery,
+    /// The release commands of new code followed. Only the cluster orders such a backup.
+    #[schemars(skip)]
+    Release,
 }
 
 /// The consistency of the files in a backup.

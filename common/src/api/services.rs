@@ -270,6 +270,9 @@ pub struct BackupView {
     pub expires: Option<Timestamp>,
     /// Why the backup was made, if it is only kept for a week.
     pub occasion: Option<BackupReason>,
+    /// True if it was made before the release commands of new code. Its `occasion` is then `import`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_before_release: bool,
     /// The backup's name, if it is a restored copy next to the live data. Restoring it makes it live.
     pub copy: Option<CopyView>,
     /// The consistency of its files, for a directory.
@@ -326,7 +329,8 @@ impl BackupView {
         }
 
         match (self.occasion, self.expires, &self.by) {
-            (Some(BackupReason::Import), ..) => "before an import".to_owned(),
+            (Some(BackupReason::Import), ..) if !self.is_before_release => "before an import".to_owned(),
+            (Some(BackupReason::Import | BackupReason::Release), ..) => "before release commands".to_owned(),
             (Some(BackupReason::Deletion), ..) => "before a deletion".to_owned(),
             (Some(BackupReason::Clone), ..) => "for a clone".to_owned(),
             (Some(BackupReason::Upload), ..) => "uploaded".to_owned(),

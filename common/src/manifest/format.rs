@@ -111,7 +111,8 @@ static APPLICATION: Table = Table(&[
     Key::optional("downloads", "Programs and archives that the build fetches first.", Shape::List(&files::DOWNLOADS)),
     Key::optional(
         "backup_first",
-        "True to stop and back up the application before other code is deployed, and to go back if that fails.",
+        "True to stop and back up the application before other code is deployed, and to go back if that fails. \
+         False to make no backup before release commands.",
         Shape::Boolean,
     ),
     Key::optional(

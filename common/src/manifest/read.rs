@@ -393,7 +393,7 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
 }
 
 /// True if a key that is on by default is set to false.
-fn is_turned_off(node: &Node, key: &str) -> Read<bool> {
+pub(super) fn is_turned_off(node: &Node, key: &str) -> Read<bool> {
     Ok(node.get(key).is_some() && !boolean(node, key)?)
 }
 

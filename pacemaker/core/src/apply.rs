@@ -14,6 +14,7 @@ use crate::command::{Command, audit};
 use crate::consequences;
 use crate::limits::{ONCE_KEY_MAX_CHARACTERS, ONCE_KEYS_MAX};
 use crate::log_command::LogCommand as _;
+use crate::records::jobs::ReleaseBackup;
 use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode};
 use crate::records::users::Author;
 use crate::state::{OnceRecord, State};
@@ -81,7 +82,7 @@ fn check_initialized(state: &State, command: &Command) -> Result<(), Rejection> 
 ///
 /// Refusals are not remembered: they had no effect, so a repeated request is checked again.
 fn apply_once(state: &mut State, once: &Once, ctx: &ApplyContext) -> Result<Outcome, Rejection> {
-    let Once { key, command, fingerprint, by: author, story } = once;
+    let Once { key, command, fingerprint, by: author, story, declines_backup } = once;
     check_idempotency_key(key)?;
     if let Command::Once(inner) = &**command {
         // A command can have only one key. `Once::apply` does nothing but return that refusal.
@@ -115,6 +116,9 @@ fn apply_once(state: &mut State, once: &Once, ctx: &ApplyContext) -> Result<Outc
         && let Some(record) = state.jobs.get_mut(job)
     {
         record.story.clone_from(story);
+        if *declines_backup {
+            record.backup = Some(ReleaseBackup::Declined);
+        }
     }
 
     remember_outcome(state, key, fingerprint, outcome.clone(), ctx.index);

@@ -75,6 +75,7 @@ commands! {
     data::backups::final_backups { ExpireFinalBackups }
     data::backups::plans { PlanBackups }
     data::backups::proofs { ScheduleProofs }
+    data::backups::releases { StepReleaseBackup }
     data::backups::replaced { DeleteBackup }
     data::backups::sets { BackUpSet, RestoreSet }
     data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }

@@ -150,7 +150,10 @@ pub(crate) fn settle(change: &mut Transition<'_>, id: ApplicationId) {
             continue;
         };
 
-        if waiting::hold_for_restore(change, id, job) || kept_paths::due_search(change.state, job).is_some() {
+        if waiting::hold_for_restore(change, id, job)
+            || waiting::awaits_backup(change.state, id)
+            || kept_paths::due_search(change.state, job).is_some()
+        {
             break;
         }
 

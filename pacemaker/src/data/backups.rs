@@ -3,6 +3,7 @@
 //! of the cluster itself.
 
 pub(crate) mod cluster;
+pub(super) mod releases;
 pub(super) mod storage;
 pub(super) mod test_restore;
 pub(super) mod upkeep;

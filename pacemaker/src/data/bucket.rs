@@ -39,6 +39,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// The time limit for repeating a request while a person waits for the result.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The object with which a bucket is tested.
+pub(super) const PROBE_OBJECT: &str = "paasmaker-was-here";
 /// The region for stores that have none.
 const DEFAULT_REGION: &str = "us-east-1";
 /// The codes with which S3 refuses a key. Its status 403 also has other causes, such as a wrong clock.
@@ -133,7 +135,7 @@ impl BucketStore {
 
     /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
     pub(crate) async fn probe(&self) -> io::Result<bool> {
-        let path = self.object_path("paasmaker-was-here");
+        let path = self.object_path(PROBE_OBJECT);
         self.bucket.put(&path, "?".into()).await.map_err(|error| self.io_error(&error))?;
         // Cloudflare's R2 has no versions, but names a version in its response to a write. So ask a read.
         let metadata = self.bucket.get(&path).await.map_err(|error| self.io_error(&error))?.meta;

@@ -217,8 +217,9 @@ async fn act_on_version(
     call: Call<(ApplicationId, VersionNumber, VersionAction)>,
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
-    if action == VersionAction::Promote {
-        let request = RetryRequest { key: &call.key, application, number: Some(version) };
+    let key = if action == VersionAction::PromoteWithoutBackup { call.key.without_backup() } else { call.key };
+    if matches!(action, VersionAction::Promote | VersionAction::PromoteWithoutBackup) {
+        let request = RetryRequest { key: &key, application, number: Some(version) };
         if let Some(started) = retry(&api, request).await? {
             return Ok(started);
         }
@@ -228,7 +229,7 @@ async fn act_on_version(
     let command = match action {
         VersionAction::Start => Command::StartVersion(StartVersion(target)),
         VersionAction::Stop => Command::StopVersion(StopVersion(target)),
-        VersionAction::Promote => Command::PromoteVersion(PromoteVersion(target)),
+        VersionAction::Promote | VersionAction::PromoteWithoutBackup => Command::PromoteVersion(PromoteVersion(target)),
         VersionAction::Deregister => Command::DeregisterVersion(DeregisterVersion(target)),
         // Upgrade from format 7: its pacemakers cannot check the number, but a promotion leads to that release too.
         VersionAction::Rollback if !api.read(|state| state.supports(Feature::NumberedRollbacks)) => {
@@ -236,5 +237,5 @@ async fn act_on_version(
         }
         VersionAction::Rollback => Command::RollbackTo(RollbackTo(target)),
     };
-    start_job(&api, call.key, command).await
+    start_job(&api, key, command).await
 }

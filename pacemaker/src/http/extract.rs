@@ -157,6 +157,8 @@ pub(crate) struct IdempotencyKey {
     author: Option<Author>,
     /// Separates the caller's keys from the keys of other callers.
     token: Option<TokenId>,
+    /// True if the request's job makes no backup before its release commands.
+    declines_backup: bool,
 }
 
 impl IdempotencyKey {
@@ -168,6 +170,11 @@ impl IdempotencyKey {
     /// Drops the client's key, for a command that is proposed again when the request is repeated.
     pub(crate) fn without_key(self) -> Self {
         Self { client_key: None, ..self }
+    }
+
+    /// Lets the request's job go without the backup before its release commands, whichever command begins that job.
+    pub(crate) fn without_backup(self) -> Self {
+        Self { declines_backup: true, ..self }
     }
 
     /// The client's key as the state stores it. It is combined with the token, so that different callers cannot clash.
@@ -187,6 +194,7 @@ impl IdempotencyKey {
             random_key()
         });
         match key {
+            Some(key) if self.declines_backup => command.with_key(key).with_author(self.author).without_backup(),
             Some(key) => command.with_key(key).with_author(self.author),
             None => command,
         }
@@ -200,12 +208,12 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
         let author = parts.extensions.get::<Caller>().and_then(Caller::author);
         let token = parts.extensions.get::<Caller>().and_then(Caller::token);
         let Some(value) = parts.headers.get(IDEMPOTENCY_KEY) else {
-            return Ok(Self { client_key: None, author, token });
+            return Ok(Self { client_key: None, author, token, declines_backup: false });
         };
 
         match value.to_str() {
             Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => {
-                Ok(Self { client_key: Some(key.to_owned()), author, token })
+                Ok(Self { client_key: Some(key.to_owned()), author, token, declines_backup: false })
             }
             _ => Err(Failure::bad_request(
                 "idempotency_key_invalid",

@@ -28,11 +28,14 @@ pub struct Once {
     pub by: Option<Author>,
     /// The story of the job that the command begins.
     pub story: Option<Box<JobStory>>,
+    /// True if the job that the command begins makes no backup before its release commands.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declines_backup: bool,
 }
 
 impl LogCommand for Once {
     fn needs(&self) -> Option<Feature> {
-        self.command.needs()
+        self.declines_backup.then_some(Feature::ReleaseBackups).or_else(|| self.command.needs())
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -85,7 +88,14 @@ impl Command {
     /// The command with an idempotency key, under which it takes effect once.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
-        Self::Once(Once { key: key.into(), command: Box::new(self), fingerprint: None, by: None, story: None })
+        Self::Once(Once {
+            key: key.into(),
+            command: Box::new(self),
+            fingerprint: None,
+            by: None,
+            story: None,
+            declines_backup: false,
+        })
     }
 
     /// Sets the command's author, if the command has an idempotency key.
@@ -93,6 +103,15 @@ impl Command {
     pub fn with_author(mut self, author: Option<Author>) -> Self {
         if let Self::Once(once) = &mut self {
             once.by = author;
+        }
+        self
+    }
+
+    /// Lets the command's job go without the backup before its release commands, if the command has an idempotency key.
+    #[must_use]
+    pub fn without_backup(mut self) -> Self {
+        if let Self::Once(once) = &mut self {
+            once.declines_backup = true;
         }
         self
     }

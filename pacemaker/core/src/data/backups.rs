@@ -7,8 +7,8 @@
 //! The bytes are packages, which pacemakers keep while they are referenced here. `data::results` records the outcome.
 //! Data that a restore replaced is kept next to the live data (`replaced`).
 //!
-//! A backup becomes due by a schedule (`plans`), at night (`nightly`), or before a deletion (`final_backups`), and is
-//! then tested (`test_restores`).
+//! A backup becomes due by a schedule (`plans`), at night (`nightly`), before release commands (`releases`) or before
+//! a deletion (`final_backups`), and is then tested (`test_restores`).
 
 pub mod adoption;
 pub mod buckets;
@@ -17,6 +17,7 @@ pub mod final_backups;
 pub mod nightly;
 pub mod plans;
 pub mod proofs;
+pub mod releases;
 pub mod replaced;
 pub mod sets;
 pub mod test_restores;
@@ -27,6 +28,7 @@ use common::api::services::OrderView;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobKind;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::data::jobs::{DueOrder, begin_data_job};
@@ -88,6 +90,10 @@ pub enum BackupTask {
 }
 
 impl LogCommand for OrderBackup {
+    fn needs(&self) -> Option<Feature> {
+        (self.task == BackupTask::MakeFor(BackupReason::Release)).then_some(Feature::ReleaseBackups)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.task {
             BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),

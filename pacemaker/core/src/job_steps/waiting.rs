@@ -1,9 +1,10 @@
-//! Holds a deployment back while its data is being restored, and resumes it. `lookups::migrations` has the rule.
+//! Holds a deployment back while its data is being restored or backed up. `lookups::migrations` has the rules.
 
 use common::id::{ApplicationId, JobId};
 
 use crate::jobs::story;
-use crate::lookups::migrations::awaited_restore;
+use crate::lookups::migrations::{self, awaited_restore};
+use crate::state::State;
 use crate::transition::Transition;
 
 /// True if an application's job must wait for a restore. The job gets a notice when its wait begins.
@@ -19,6 +20,11 @@ pub(super) fn hold_for_restore(change: &mut Transition<'_>, id: ApplicationId, j
         story::add_notice(change, job, &text);
     }
     true
+}
+
+/// True if an application's job must wait for the backup before its release commands.
+pub(super) fn awaits_backup(state: &State, id: ApplicationId) -> bool {
+    state.applications.get(&id).is_some_and(|application| migrations::awaits_backup(state, application))
 }
 
 /// Forgets the jobs that no longer wait, and returns their applications.

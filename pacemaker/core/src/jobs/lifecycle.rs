@@ -99,6 +99,7 @@ pub(crate) fn add_job(
         run: None,
         undo: None,
         story: None,
+        backup: None,
     };
 
     change.state.jobs.insert(id, record);

@@ -34,7 +34,7 @@ pub fn copies_of(state: &State, application: &Application, service: &ServiceName
     // Uploads, recoveries of an earlier time and replaced data are not what the service had last.
     let restorable = backups.kept.iter().rev().filter(|backup| match backup.occasion {
         None => backup.expires.is_none(),
-        Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion) => true,
+        Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion | BackupReason::Release) => true,
         Some(BackupReason::Upload | BackupReason::Recovery) => false,
     });
     copies.extend(restorable.map(|backup| {

@@ -119,7 +119,8 @@ pub fn due_search(state: &State, id: JobId) -> Option<(StepName, Vec<(InstanceId
         && needed_steps.iter().all(is_ahead)
         && state.follows(ReplayRule::FoundData)
         && keeps_found_data(state, application, current, next)
-        && migrations::awaited_restore(state, application).is_none();
+        && migrations::awaited_restore(state, application).is_none()
+        && !migrations::awaits_backup(state, application);
     is_due.then(|| (step, last_instances(state, application, current, next)))
 }
 

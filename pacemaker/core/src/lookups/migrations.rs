@@ -3,14 +3,17 @@
 //! The job that touches the data first has it. A deployment builds during a restore, and then waits. A restore is
 //! refused from the deployment's release commands or first instances until its release is current. Settings, restarts
 //! and rollbacks bring no new migrations, and must work in an emergency, so they never wait.
+//!
+//! The release commands of other code also wait for a backup, which `data::backups::releases` orders.
 
 use common::id::{ApplicationId, ServiceName};
-use common::job::{JobKind, StepName};
+use common::job::{JobKind, JobState, StepName};
+use common::protocol::Feature;
 
-use crate::lookups::{copies, losses};
+use crate::lookups::{copies, losses, previews};
 use crate::records::applications::{Application, Version};
 use crate::records::backups::orders::BackupOrder;
-use crate::records::jobs::JobRecord;
+use crate::records::jobs::{JobRecord, ReleaseBackup};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::procedures::Work;
 use crate::records::services::{BorrowedService, ServiceReference};
@@ -29,6 +32,37 @@ pub fn awaited_restore<'a>(state: &'a State, application: &'a Application) -> Op
 
     let mut services = version.spec.services.iter().map(|service| &service.name);
     services.find(|name| is_being_restored(state, &origin_of(application, name)))
+}
+
+/// True while an application's job must not run its release commands, because the data may need a backup first.
+pub fn awaits_backup(state: &State, application: &Application) -> bool {
+    let Some(record) = state.running_job(application) else { return false };
+    let Some(current) = application.current_version() else { return false };
+    let Some(next) = application.versions.get(&record.job.version_number) else { return false };
+
+    let has_begun = record.job.steps.iter().any(|step| step.name == StepName::Release && step.started.is_some());
+    let has_ended = matches!(record.backup, Some(ReleaseBackup::Ended { .. }));
+    let is_about_to_migrate = record.step() == Some(StepName::Release) && !has_begun && !next.is_released;
+    if !is_about_to_migrate || has_ended || !state.supports(Feature::ReleaseBackups) {
+        return false;
+    }
+
+    // A safe update makes its own backup, and data that the job has just restored still has its source.
+    let has_restored =
+        record.job.steps.iter().any(|step| step.name == StepName::Restore && step.state == JobState::Succeeded);
+    let has_backup = application.update.is_some() || has_restored;
+    let is_copy = application.copy_of.is_some() || previews::original_of(state, application).is_some();
+    let has_data = !next.spec.services.is_empty() && !is_copy;
+
+    has_data && !has_backup && has_other_migrations(current, next) && awaited_restore(state, application).is_none()
+}
+
+/// False if only settings differ, so that the release commands of `next` have already run on this data.
+fn has_other_migrations(current: &Version, next: &Version) -> bool {
+    let has_same_build = current.package == next.package
+        && current.spec.image_sources() == next.spec.image_sources()
+        && current.spec.release == next.spec.release;
+    current.original() != next.original() && !has_same_build
 }
 
 /// Refuses to restore a service while a deployment may be migrating it, also that of an application that borrows it.
@@ -81,7 +115,7 @@ fn has_reached_data(record: &JobRecord) -> bool {
 }
 
 /// The service that has the data which an application may change under this name.
-fn origin_of(application: &Application, name: &ServiceName) -> ServiceReference {
+pub(crate) fn origin_of(application: &Application, name: &ServiceName) -> ServiceReference {
     let own = || ServiceReference { application: application.id, service: name.clone() };
     application.borrowed.get(name).filter(|borrowed| !borrowed.is_read_only).map_or_else(own, BorrowedService::origin)
 }

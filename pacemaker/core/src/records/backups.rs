@@ -60,6 +60,8 @@ pub struct Backups {
     /// True if the leader has found that the server lacks the database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_dropped: bool,
+    /// The backup from before the last series of failed release commands. Further attempts do not displace it.
+    pub before_failed_release: Option<u64>,
 }
 
 impl Backups {
@@ -72,6 +74,11 @@ impl Backups {
     pub fn by_preference(&self) -> impl Iterator<Item = &Backup> {
         let temporary = self.kept.iter().rev().filter(|backup| backup.expires.is_some());
         self.ordinary_backups().rev().chain(temporary)
+    }
+
+    /// The first backup before release commands that was completed at this time or later.
+    pub fn release_backup_since(&self, since: Timestamp) -> Option<&Backup> {
+        self.kept.iter().find(|backup| backup.occasion == Some(BackupReason::Release) && backup.at >= since)
     }
 
     /// Numbers a backup, and adds it.
@@ -238,13 +245,16 @@ impl Backup {
 
     /// The backup as the API shows it, without its location.
     pub fn view(&self) -> BackupView {
+        let is_before_release = self.occasion == Some(BackupReason::Release);
         BackupView {
             number: self.number,
             at: self.at,
             size: self.content.size,
             by: self.requested_by.clone(),
             expires: self.expires,
-            occasion: self.occasion,
+            // Upgrade from format 7: its `pm` cannot read an application that has an unknown occasion.
+            occasion: if is_before_release { Some(BackupReason::Import) } else { self.occasion },
+            is_before_release,
             set: self.set,
             consistency: self.consistency().cloned(),
             warnings: self.warnings().to_vec(),

@@ -4,6 +4,7 @@ use common::api::VersionState;
 use common::api::stories::JobStory;
 use common::id::{Generation, InstanceTypeName, NodeId, ServiceName};
 use common::job::{Job, JobState, StepName};
+use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::records::applications::{VersionGoal, VersionTarget};
@@ -41,6 +42,28 @@ pub struct JobRecord {
     /// The facts that it began with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<JobStory>>,
+    /// The backups before its release commands. None until the leader has looked at them, or a user has declined them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<ReleaseBackup>,
+}
+
+/// The progress of the backups that a job makes before its release commands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReleaseBackup {
+    /// The request has asked to go without them.
+    Declined,
+    /// They are being made.
+    Ordered {
+        /// The time of the orders.
+        at: Timestamp,
+        /// The services that are backed up.
+        services: Vec<ServiceReference>,
+    },
+    /// The release commands may run.
+    Ended {
+        /// The time of the orders, if there were any.
+        ordered_at: Option<Timestamp>,
+    },
 }
 
 impl JobRecord {

@@ -236,14 +236,24 @@ pub(super) fn make_current(
         version.auto_rollback_reason = None;
         version.crash_output = None;
         version.quantities = scaled.quantities;
+        // The update starts the release again after its backup. If it fails, the release stays stopped.
+        if is_update && version.goal == VersionGoal::Running {
+            version.goal = VersionGoal::Registered;
+            version.state = VersionState::Ready;
+        }
     }
     Ok(if is_update { begin_safe_update(change, target, steps) } else { begin_job(change, kind, target, &steps) })
 }
 
-/// True if a promotion is a safe update. A release that already runs has had access to the data, so it is too late.
+/// True if a promotion is a safe update. For a release that already serves visitors, it is too late.
 fn is_promoted_as_update(state: &State, application: &Application, version: &Version) -> bool {
-    let is_first_start = version.is_untried && version.goal != VersionGoal::Running;
-    state.follows(ReplayRule::Rehearsals) && is_first_start && needs_backup_first(state, application, version, false)
+    let is_too_late = if state.supports(Feature::ReleaseBackups) {
+        application.rules.trial.is_some_and(|canary| canary.version == version.number)
+    } else {
+        version.goal == VersionGoal::Running
+    };
+    let is_new = version.is_untried && !is_too_late;
+    state.follows(ReplayRule::Rehearsals) && is_new && needs_backup_first(state, application, version, false)
 }
 
 pub(super) fn idle_target<'a>(

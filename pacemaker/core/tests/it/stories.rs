@@ -43,6 +43,7 @@ mod proxies;
 mod reach;
 mod read_only;
 mod recovery;
+mod release_backups;
 mod releases;
 mod replaced_data;
 mod restored_clusters;

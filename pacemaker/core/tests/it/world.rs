@@ -25,14 +25,16 @@ use pacemaker_core::action::Action;
 use pacemaker_core::command::KeepFoundData;
 use pacemaker_core::command::{
     Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordPages,
-    RegisterNode, Rejection,
+    RegisterNode, Rejection, StepReleaseBackup,
 };
+use pacemaker_core::data::backups::releases::ReleaseBackupStep;
 use pacemaker_core::lookups::jobs;
 use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::cluster::ClusterSettings;
 use pacemaker_core::{State, invariants, recovery};
+use pacemaker_views::data::backups::releases;
 use pacemaker_views::health::pages::due_pages;
 use pacemaker_views::kept_paths::due_searches;
 use pacemaker_views::plan::{Planner, plan};
@@ -99,6 +101,8 @@ pub(crate) struct World {
     pub(crate) rows: BTreeMap<(ApplicationId, ServiceName), Vec<u64>>,
     /// The rows in each backup.
     pub(crate) backed_up_rows: BTreeMap<Digest, Vec<u64>>,
+    /// False to let jobs skip the backups before their release commands, which most stories do not carry out.
+    pub(crate) orders_release_backups: bool,
     pub(crate) is_traced: bool,
     index: u64,
     packages: u64,
@@ -132,6 +136,7 @@ impl World {
             stopped_by_platform: BTreeSet::new(),
             rows: BTreeMap::new(),
             backed_up_rows: BTreeMap::new(),
+            orders_release_backups: false,
             is_traced: false,
             index: 0,
             packages: 0,
@@ -242,6 +247,7 @@ impl World {
     /// Advances the time, and lets every part of the cluster take one step.
     pub(crate) fn step(&mut self) {
         self.now = self.now.after(Span(STEP));
+        self.step_release_backups();
         self.answer_searches(Some(&[]));
         self.step_hearts();
         self.step_routers();
@@ -307,6 +313,20 @@ impl World {
             let answer = |(id, node)| (id, node, paths.map(<[KeptPath]>::to_vec));
             let results = instances.into_iter().map(answer).collect();
             self.apply(&Command::KeepFoundData(KeepFoundData { job, results })).unwrap();
+        }
+    }
+
+    /// Advances the jobs that wait for a backup before their release commands.
+    fn step_release_backups(&mut self) {
+        for job in Vec::from_iter(releases::waiting_jobs(&self.state)) {
+            let step = if self.orders_release_backups {
+                releases::next_step(&self.state, job, self.now)
+            } else {
+                Some(StepReleaseBackup { job, step: ReleaseBackupStep::Continue, findings: Vec::new() })
+            };
+            if let Some(step) = step {
+                self.apply(&Command::StepReleaseBackup(step)).unwrap();
+            }
         }
     }
 

@@ -20,7 +20,7 @@ use pacemaker_views::data::backups::nightly::{self, NO_SPACE, NightlyUsage, nigh
 
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
-use crate::data::bucket::{BucketStore, TOTAL_TIMEOUT};
+use crate::data::bucket::{BucketStore, PROBE_OBJECT, SHORT_TIMEOUT, TOTAL_TIMEOUT};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
 use crate::services::{Content, ServiceError};
@@ -29,9 +29,37 @@ use crate::storage::blobs::{Packages, ReceiveError};
 /// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
 const BACKUP_MAX_BYTES: u64 = 1 << 30;
 
+/// Where new bytes are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::data) enum Destination {
+    /// In the cluster's bucket if it has one, and otherwise on the pacemakers.
+    Configured,
+    /// On the pacemakers, because the bucket has failed.
+    Pacemakers,
+}
+
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
     pub(in crate::data) async fn store(&self, due: &DueOrder, bytes: Content) -> io::Result<StoredObject> {
+        self.store_in(Destination::Configured, due, bytes).await
+    }
+
+    /// Fails within seconds if a bucket does not respond. An upload would wait for minutes.
+    pub(in crate::data) async fn check_bucket_responds(&self, number: u32) -> io::Result<()> {
+        let store = self.open(number)?;
+        // The object need not exist.
+        match tokio::time::timeout(SHORT_TIMEOUT, store.sealed(PROBE_OBJECT)).await {
+            Ok(response) => response.map(drop),
+            Err(_) => Err(io::Error::other("the bucket does not respond")),
+        }
+    }
+
+    pub(in crate::data) async fn store_in(
+        &self,
+        destination: Destination,
+        due: &DueOrder,
+        bytes: Content,
+    ) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, location| StoredObject {
             reading: None,
@@ -41,7 +69,7 @@ impl BackupRunner {
         };
 
         let target = self.context.read(|state| {
-            let number = state.buckets().current?;
+            let number = state.buckets().current.filter(|_| destination == Destination::Configured)?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
             let (workspace, name) = scope_names(state, Scope::Application(due.application));
             let cluster = state.cluster()?.id.to_owned();
@@ -192,9 +220,9 @@ impl BackupRunner {
 /// The content of the object that an order stores.
 const fn content_of(order: &OrderKind) -> ObjectContent {
     match order {
-        OrderKind::BackUp(None | Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion)) => {
-            ObjectContent::Backup
-        }
+        OrderKind::BackUp(
+            None | Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion | BackupReason::Release),
+        ) => ObjectContent::Backup,
         OrderKind::Restore { .. } | OrderKind::Import(_) => ObjectContent::Replaced,
         OrderKind::BackUp(Some(BackupReason::Upload | BackupReason::Recovery))
         | OrderKind::Adopt(_)

@@ -1,7 +1,7 @@
 //! Decides which backups the leader makes, tests and deletes.
 //!
-//! `plans`, `nightly` and `cluster` find the backups that are due, and `test_restores` the tests. `buckets` and
-//! `replaced` find what can be deleted. `failing` reports the problems, and `encryption` the readable objects.
+//! `plans`, `nightly`, `releases` and `cluster` find the backups that are due, and `test_restores` the tests. `buckets`
+//! and `replaced` find what can be deleted. `failing` reports the problems, and `encryption` the readable objects.
 
 pub mod buckets;
 pub mod cluster;
@@ -10,6 +10,7 @@ pub mod failing;
 pub mod nightly;
 pub mod plans;
 pub mod proofs;
+pub mod releases;
 pub mod replaced;
 pub mod test_restores;
 pub mod unsaved;

@@ -2,6 +2,7 @@
 //!
 //! The copies of a service come from `pacemaker_core::lookups::copies`.
 
+use common::api::backups::{BackupReason, BackupWarning};
 use common::api::data_copies::{CopyKind, DataCopy};
 use common::api::services::{BackupView, EarlierFiles};
 use common::id::ServiceName;
@@ -10,7 +11,7 @@ use pacemaker_core::data::moves;
 use pacemaker_core::lookups::copies::{self, copy};
 use pacemaker_core::lookups::data_owners;
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::backups::Backups;
+use pacemaker_core::records::backups::{Backup, Backups};
 
 /// The copies of the cluster's state: the live state, and the newest backup that has passed its check.
 pub(crate) fn copies_of_cluster(state: &State) -> Vec<DataCopy> {
@@ -45,9 +46,28 @@ pub(crate) fn backup_views(state: &State, application: &Application, service: &S
             } else {
                 "on its server".to_owned()
             };
-            Some(BackupView { location: Some(location), ..backup.view() })
+            let mut view = BackupView { location: Some(location), ..backup.view() };
+            view.warnings.extend(missing_from_bucket(state, backup).map(BackupWarning::new));
+            Some(view)
         })
         .collect()
+}
+
+/// The warning about a backup that a change has waited for, while the cluster has a bucket that lacks this backup.
+pub(crate) fn missing_from_bucket(state: &State, backup: &Backup) -> Option<String> {
+    let is_for_change = matches!(backup.occasion, Some(BackupReason::Import | BackupReason::Release));
+    if !is_for_change || state.buckets().current.is_none() {
+        return None;
+    }
+
+    let stored = copies::stored_copy(state, CopyKind::Backup, std::slice::from_ref(backup));
+    (!stored.nodes.is_empty()).then(|| {
+        format!(
+            "it is only stored {}, and can be restored from there; the next backup of the cluster copies it to the \
+             bucket",
+            stored.location
+        )
+    })
 }
 
 /// The files that a managed server had before takeovers.

@@ -27,6 +27,7 @@ use crate::plan_builder::PlanBuilder;
 pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let record = new_plan.state.running_job(application)?;
     let is_waiting = migrations::awaited_restore(new_plan.state, application).is_some()
+        || migrations::awaits_backup(new_plan.state, application)
         || kept_paths::due_search(new_plan.state, record.job.id).is_some();
     if !is_building(record) || is_waiting {
         return None;

@@ -8,7 +8,7 @@ use pacemaker_core::job_steps::StepContext;
 use pacemaker_core::job_steps::services::missing_data;
 use pacemaker_core::job_steps::start::lacks_instances;
 use pacemaker_core::job_steps::switch::is_in_phase;
-use pacemaker_core::lookups::migrations::awaited_restore;
+use pacemaker_core::lookups::migrations::{awaited_restore, awaits_backup};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{SwitchPhase, Version};
 use pacemaker_core::records::definitions::TransferStage;
@@ -85,6 +85,10 @@ fn describe_release_commands(context: &StepContext<'_>) -> Vec<String> {
         let node = context.state.describe_node(builder);
         let job = context.record.job.id;
         return vec![format!("{node} runs the release commands; follow them with `pm job follow {job}`")];
+    }
+
+    if awaits_backup(context.state, context.application) {
+        return vec!["the data is backed up before the release commands: `pm job list` shows that job".to_owned()];
     }
 
     if previews::awaits_scrub_servers(context.state, context.application, context.version) {

@@ -21,6 +21,9 @@ pub(crate) struct PromoteArguments {
     /// Its share of the visitors. Below 100%, it is rolled back if it has more errors or is slower. 0% stops it.
     #[arg(long, value_name = "PERCENT", default_value = "100%", value_parser = parse_percent)]
     weight: u32,
+    /// Do not make a backup before its release commands. With `backup_first`, the data is still backed up.
+    #[arg(long, conflicts_with = "weight")]
+    no_backup: bool,
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
@@ -44,6 +47,7 @@ pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -
     let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &action);
     let started = match arguments.weight {
         0 => act(VersionAction::Stop).await?,
+        100 if arguments.no_backup => act(VersionAction::PromoteWithoutBackup).await?,
         100 => act(VersionAction::Promote).await?,
         percent => {
             let weight = Weight { version, percent };

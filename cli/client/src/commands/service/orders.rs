@@ -24,13 +24,13 @@ pub(super) struct ApplicationService {
     pub(super) service: ServiceView,
 }
 
-/// Makes a backup that is kept for a week, and returns its number.
+/// Makes a backup that is kept for a week, and returns it.
 pub(super) async fn make_temporary(
     connection: &Connection,
     application: ApplicationId,
     service: &ServiceName,
     occasion: BackupReason,
-) -> CommandResult<u64> {
+) -> CommandResult<BackupView> {
     let action = format!("back up `{service}`");
     wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
 
@@ -40,10 +40,9 @@ pub(super) async fn make_temporary(
     let backups = follow(connection, ServiceRef::new(application, service), accepted, &action).await?.backups;
 
     backups
-        .iter()
-        .filter(|backup| backup.occasion == Some(occasion))
-        .map(|backup| backup.number)
-        .max()
+        .into_iter()
+        .filter(|backup| backup.occasion == Some(occasion) && !backup.is_before_release)
+        .max_by_key(|backup| backup.number)
         .ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
 }
 

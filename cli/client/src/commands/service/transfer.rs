@@ -21,7 +21,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
 use tokio::sync::mpsc;
 
-use super::orders::{make_temporary, warn_before_restore};
+use super::orders::{make_temporary, warn_about_backup, warn_before_restore};
 use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
@@ -59,8 +59,7 @@ pub(crate) struct ImportArguments {
     pub(super) no_backup: bool,
 }
 
-/// Backs up the service that an import is about to change. A failure is only a warning, because scripts that import
-/// must keep working where backups do not, and an import may be what repairs the database.
+/// Backs up the service that an import is about to change. Without that backup, the import must not begin.
 pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let Some((service, _)) = select_service(&application, target) else {
@@ -68,16 +67,16 @@ pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarge
     };
 
     let name = &service.name;
-    let application_argument = application_argument(&application);
     let backup = make_temporary(connection, application.id, name, BackupReason::Import).await;
     connection.progress.clear();
-    connection.inform(&match backup {
-        Ok(number) => format!(
-            "Made a backup first, which is kept for a week: `pm service restore {application_argument} {name} \
-             --backup {number}` undoes this import."
-        ),
-        Err(error) => format!("warning: could not make a backup before the import: {}", error.reason),
-    });
+    let backup = backup.map_err(|error| error.next("nothing was imported; to import anyway, add `--no-backup`"))?;
+
+    connection.inform(&format!(
+        "Made a backup first, which is kept for a week: `pm service restore {} {name} --backup {}` undoes this import.",
+        application_argument(&application),
+        backup.number
+    ));
+    warn_about_backup(connection, &backup);
     Ok(())
 }
 

@@ -38,7 +38,7 @@ pub fn schedule_of(state: &State, application: &Application, service: &ServiceNa
 }
 
 /// True for a Redis that its owner allows to lose any key, unless its name says that it holds tasks.
-fn is_cache(state: &State, application: &Application, service: &ServiceName) -> bool {
+pub(super) fn is_cache(state: &State, application: &Application, service: &ServiceName) -> bool {
     if state.follows(ReplayRule::QueueBackups) && service.as_str() == QUEUE_SERVICE {
         return false;
     }

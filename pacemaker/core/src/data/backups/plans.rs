@@ -80,6 +80,7 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
     let planned_limit = backups.plan.map_or(BACKUPS_KEPT, |plan| plan.keep);
     let requested_limit = planned_limit.max(BACKUPS_KEPT);
     let is_protected = backups.is_protected;
+    let before_failed_release = backups.before_failed_release;
 
     let newest = backups.kept.iter().map(|backup| backup.at).max().unwrap_or_default();
     let irreplaceable = backups.irreplaceable();
@@ -95,11 +96,17 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
     let mut planned_count = 0;
     let mut requested_count = 0;
     let mut cluster_count = 0;
+    let mut release_count = 0;
     let mut occasions = Vec::new();
 
     // Count from the newest backup, so that the oldest exceed the limits.
     backups.kept.reverse();
     backups.kept.retain(|backup| {
+        // No point uses these backups, so protection does not lift their limit.
+        if backup.occasion == Some(BackupReason::Release) {
+            release_count = usize::saturating_add(release_count, 1);
+            return release_count <= BACKUPS_PER_OCCASION_MAX || before_failed_release == Some(backup.number);
+        }
         // Young backups are not counted either, so that a flood of them displaces older ones only a week later.
         if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0) {
             return true;

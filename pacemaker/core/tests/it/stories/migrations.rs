@@ -35,7 +35,7 @@ fn record_backup(world: &mut World) {
     record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
 }
 
-fn with_migration(spec: &VersionSpec) -> VersionSpec {
+pub(super) fn with_migration(spec: &VersionSpec) -> VersionSpec {
     let script = ShellScript::single("migrate");
     let release = ReleaseSpec { script, instance_type: None, timeout: Span::seconds(60), env: [].into() };
     VersionSpec { release: Some(release), ..spec.clone() }
