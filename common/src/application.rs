@@ -347,7 +347,7 @@ pub struct StopSpec {
 
 impl Default for StopSpec {
     fn default() -> Self {
-        Self { signal: StopSignal::Term, grace: Span::seconds(30) }
+        Self { signal: StopSignal::Term, grace: crate::grace::SHORT_GRACE }
     }
 }
 

@@ -12,6 +12,7 @@ use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
 use crate::application::written::WrittenData;
 use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
 use crate::fence::{AssignedFences, FenceReport};
+use crate::grace::ShorteningReason;
 use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId, NodeId, ServiceName,
     VersionId, VersionNumber, WorkspaceStub,
@@ -74,6 +75,9 @@ pub struct Assignment {
     /// The node's roles for data whose standby takes over by itself; none if it has no role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fences: Option<AssignedFences>,
+    /// The workers that get only 30 more seconds to finish, including those that are no longer assigned.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shortened_grace: BTreeMap<InstanceId, ShorteningReason>,
 }
 
 impl Assignment {
@@ -187,6 +191,8 @@ pub struct AssignedInstance {
     pub health: Option<HealthSpec>,
     /// How to stop it.
     pub stop: StopSpec,
+    /// The longer grace period that applies while one of its programs handles the stop signal.
+    pub task_grace: Option<Span>,
     /// How long the instance may take until it listens on its port and its health path responds.
     pub start_timeout: Span,
     /// How long a standalone process must run until it is considered started.
@@ -196,6 +202,13 @@ pub struct AssignedInstance {
     /// The `Host` header of the start check, the same as that of crons. None for a standalone type, or if the
     /// pacemaker does not send it.
     pub hostname: Option<String>,
+}
+
+impl AssignedInstance {
+    /// The longest time that it may take to stop.
+    pub fn longest_grace(&self) -> Span {
+        self.task_grace.unwrap_or(self.stop.grace)
+    }
 }
 
 /// The owner of an instance or a build: the content of `PM_METADATA` without the node's tags.
@@ -457,13 +470,21 @@ pub struct DeadlineKill {
     pub at: Timestamp,
     /// The grace period that it had.
     pub grace: Span,
+    /// Why that was less than its type allows, if it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortened: Option<ShorteningReason>,
 }
 
 impl DeadlineKill {
-    /// Says how to get a longer grace period. `application` is the argument for `pm`, with `--workspace` if necessary.
+    /// Says why the grace period was shortened, or else how to get a longer one. `application` is the argument for
+    /// `pm`, with `--workspace` if necessary.
     pub fn advice(&self, application: &str, instance_type: &str) -> String {
         /// The grace periods to suggest. The last is the longest that a manifest may have.
         const SUGGESTIONS: [Span; 3] = [Span::seconds(5 * 60), Span::seconds(15 * 60), Span::seconds(60 * 60)];
+
+        if let Some(reason) = self.shortened {
+            return format!("the grace period was shortened, because {reason}");
+        }
 
         match SUGGESTIONS.into_iter().find(|longer| *longer > self.grace) {
             Some(longer) => {

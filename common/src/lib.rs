@@ -26,6 +26,7 @@ pub mod fetched_language;
 pub mod forge;
 pub mod frames;
 pub mod freeze;
+pub mod grace;
 pub mod id;
 pub mod instance;
 pub mod isolation;

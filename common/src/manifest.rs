@@ -198,6 +198,25 @@ pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> 
     replace_text(text, node.get("runtime")?.get("parameters")?.get("image")?, image)
 }
 
+/// True if a manifest, or a value of `pm set`, gives a type its `stop.grace`.
+pub fn sets_grace(text: &str, overrides: &overrides::Overrides, instance_type: &InstanceTypeName) -> bool {
+    if let Some(value) = overrides.get(instance_type).and_then(|values| values.get("stop.grace")) {
+        return !value.eq_ignore_ascii_case(overrides::OFF);
+    }
+    // Most manifests need not be parsed.
+    if !text.contains("grace") {
+        return false;
+    }
+
+    let Some(root) = yaml::build(text, &mut Faults::default()) else { return false };
+    root.get("instances")
+        .into_iter()
+        .flat_map(tree::Node::items)
+        .filter(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))
+        .filter_map(|node| node.get("stop")?.get("grace"))
+        .any(|grace| !grace.is_null())
+}
+
 /// The `image_template` of each type that has one.
 pub fn image_templates(text: &str) -> BTreeMap<InstanceTypeName, String> {
     let root = parse_foreign(text).ok().map(|(root, _)| root);

@@ -262,6 +262,7 @@ impl Bench {
             streams: None,
             stop_signal: StopSignal::Term,
             grace: Span::seconds(1),
+            task_grace: None,
             log_directory: self.directory.join("log"),
             log_limits: LogLimits::default(),
             lease: None,

@@ -6,7 +6,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use heart::process::shim::{ProcessRecord, request_stop};
+use common::grace::ShorteningReason;
+use heart::process::shim::{ProcessRecord, request_stop, shorten_default_grace};
 
 use crate::error::Error;
 
@@ -42,11 +43,13 @@ fn read_or_report(directory: &Path) -> Option<ProcessRecord> {
     })
 }
 
-/// Asks all processes to stop, and waits until they have; their grace period limits the wait.
+/// Asks processes of a heart to stop, and waits until they have; their grace period limits the wait. Someone waits for
+/// this, so workers get 30 seconds by default, like other instances.
 ///
 /// # Errors
 /// If a process cannot be asked to stop.
-pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
+pub async fn stop(heart: &Path, records: &[ProcessRecord]) -> Result<(), Error> {
+    shorten_grace_periods(heart, records);
     for record in records {
         request_stop(&record.shim).map_err(|error| {
             let pid = record.application.pid;
@@ -61,6 +64,16 @@ pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
     Ok(())
 }
 
+/// A failure is only reported, because the process can still be stopped, although that may take longer.
+fn shorten_grace_periods(heart: &Path, records: &[ProcessRecord]) {
+    for directory in heart::run_directories(heart) {
+        let is_stopping = read_or_report(&directory).is_some_and(|record| records.contains(&record));
+        if is_stopping && let Err(error) = shorten_default_grace(&directory, ShorteningReason::NodeStops) {
+            tracing::warn!(%error, directory = %directory.display(), "could not shorten the grace period of a process");
+        }
+    }
+}
+
 /// Stops everything that runs from a heart's directory; returns the number of processes. Blocks until they have
 /// stopped.
 ///
@@ -70,7 +83,7 @@ pub fn stop_all(heart: &Path) -> Result<usize, Error> {
     let running = running(heart);
     host::single_threaded_runtime()
         .map_err(|error| Error::new("start the runtime", error))?
-        .block_on(stop(&running))?;
+        .block_on(stop(heart, &running))?;
     heart::mesh::stop(heart).map_err(|error| Error::new("stop the tunnel", error))?;
     heart::fence::process::stop(heart).map_err(|error| Error::new("stop renewing the leases of data", error))?;
     Ok(running.len())

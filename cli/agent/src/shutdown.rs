@@ -44,6 +44,13 @@ pub(crate) async fn is_machine_stopping() -> bool {
 /// Moves the node's instances to other machines, as far as that is possible. The shutdown continues in any case.
 pub(crate) async fn drain(node: &RunningNode) {
     tracing::info!("the machine is shutting down");
+    let id = node.addresses.node;
+    tracing::info!(
+        "waiting up to {}s for instances to move and for workers to finish; \
+         `pm node stop-workers {id}` ends the workers sooner",
+        DRAIN_LIMIT.as_secs()
+    );
+
     let result = timeout(DRAIN_LIMIT, wait_for_drain(node))
         .await
         .unwrap_or_else(|_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs())));
@@ -84,11 +91,11 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
 /// applications may write to them while they stop.
 pub(crate) async fn stop_applications(heart: &Path) -> Result<(), Error> {
     let applications = applications::running_where(heart, |run| !is_managed_server(run));
-    applications::stop(&applications).await?;
+    applications::stop(heart, &applications).await?;
 
     // This includes processes whose start was in progress when the heart paused.
     let remaining = applications::running(heart);
-    applications::stop(&remaining).await?;
+    applications::stop(heart, &remaining).await?;
     let processes = applications.len() + remaining.len();
     tracing::info!(processes, "stopped the applications for the shutdown");
 

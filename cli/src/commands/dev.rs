@@ -297,7 +297,8 @@ async fn end_applications(
     signals: &mut Signals,
 ) -> CommandResult {
     let progress = Progress::new(output);
-    let running = applications::running(&data.role("heart"));
+    let heart = data.role("heart");
+    let running = applications::running(&heart);
     if running.is_empty() {
         return Ok(());
     }
@@ -317,7 +318,7 @@ async fn end_applications(
                 running.len()
             ));
             tokio::select! {
-                stopped = applications::stop(&running) => stopped.map_err(explain)?,
+                stopped = applications::stop(&heart, &running) => stopped.map_err(explain)?,
                 _ = signals.next() => print_running(),
             }
         }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::DeadlineKill;
-use crate::id::{InstanceId, InstanceTypeName, NodeId, VersionNumber};
+use crate::id::{ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use crate::time::{Span, Timestamp};
 
 /// The previous release, while it keeps running for an instant rollback.
@@ -31,6 +31,24 @@ pub struct FinishingWorker {
     pub deadline: Timestamp,
 }
 
+/// A worker that is finishing its tasks, and that a drain of its node waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AwaitedWorker {
+    /// The worker's application.
+    pub application: ApplicationName,
+    /// The instance.
+    pub instance: InstanceId,
+    /// The instance's type.
+    pub instance_type: InstanceTypeName,
+}
+
+impl AwaitedWorker {
+    /// Names the worker in a sentence.
+    pub fn describe(&self) -> String {
+        format!("instance {} of `{}` in `{}`", self.instance, self.instance_type, self.application)
+    }
+}
+
 /// An instance that was still running at the end of its grace period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KilledInstance {
@@ -53,9 +71,11 @@ impl KilledInstance {
     pub fn describe(&self, application: &str, now: Timestamp) -> String {
         let Self { instance, instance_type, version, kill, current_grace } = self;
         let advice = match current_grace {
-            None => String::new(),
-            Some(grace) if *grace > kill.grace => format!("; the current release allows {grace}"),
-            Some(_) => format!("; {}", kill.advice(application, instance_type.as_str())),
+            None if kill.shortened.is_none() => String::new(),
+            Some(grace) if kill.shortened.is_none() && *grace > kill.grace => {
+                format!("; the current release allows {grace}")
+            }
+            None | Some(_) => format!("; {}", kill.advice(application, instance_type.as_str())),
         };
 
         format!(
@@ -76,7 +96,7 @@ mod tests {
             instance: InstanceId(4),
             instance_type: "worker".parse().unwrap(),
             version: VersionNumber(1),
-            kill: DeadlineKill { at: Timestamp(0), grace: Span::seconds(30) },
+            kill: DeadlineKill { at: Timestamp(0), grace: Span::seconds(30), shortened: None },
             current_grace,
         };
         killed.describe("shop", Timestamp(20_000))
@@ -89,6 +109,16 @@ mod tests {
             "instance 4 of `worker` (release 1) was killed 20s ago, because it was still running at the end of its \
              grace period of 30s; `pm set shop --type worker stop.grace=5m` gives it more time"
         );
+    }
+
+    #[test]
+    fn kill_after_a_shortened_grace_period_says_why() {
+        let shortened = Some(crate::grace::ShorteningReason::TooManyReleases);
+        let kill = DeadlineKill { at: Timestamp(0), grace: Span::seconds(90), shortened };
+
+        let advice = kill.advice("shop", "worker");
+
+        assert!(advice.ends_with("because only 3 releases of an application may be finishing at a time"), "{advice}");
     }
 
     #[test]

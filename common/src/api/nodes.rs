@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::background::AwaitedWorker;
 use super::conditions::Condition;
 use super::data_copies::DataCopy;
 use super::runs::RunningCommand;
@@ -52,6 +53,14 @@ pub const DRAIN: Endpoint<NodeId, NoQuery, (), ()> =
 pub const UNDRAIN: Endpoint<NodeId, NoQuery, (), ()> =
     Endpoint::post("/v1/nodes/{node}/undrain", "undrain the node", "Let a drained node run instances again")
         .role(UserRole::Operator);
+
+/// Give the workers that are finishing on a node only 30 more seconds.
+pub const STOP_WORKERS: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
+    "/v1/nodes/{node}/stop-workers",
+    "stop the finishing workers",
+    "Give the workers that are finishing on a node only 30 more seconds",
+)
+.role(UserRole::Operator);
 
 /// Drain a node until its agent starts again. The node repeats this to learn how many instances are left.
 pub const SHUTDOWN: Endpoint<(), NoQuery, Json<ShutdownNotice>, Json<ShutdownProgress>> =
@@ -243,6 +252,9 @@ pub struct NodeView {
     /// The one-off commands, release commands and commands of crons that are running there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<RunningCommand>,
+    /// The workers that have been told to stop, and are finishing their tasks there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub finishing: Vec<AwaitedWorker>,
     /// When its certificate expires.
     pub certificate_expires: Option<Timestamp>,
     /// The protocol version of its program, if it has reported one to the leader.

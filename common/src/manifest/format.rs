@@ -300,7 +300,8 @@ static STOP: Table = Table(&[
     Key::optional("signal", "The signal that asks the process to exit; TERM by default.", Shape::Word(SIGNALS)),
     Key::optional(
         "grace",
-        "How long to wait before all processes of the instance are killed; 30s by default.",
+        "How long to wait before all processes of the instance are killed; by default 1h for a worker that handles the \
+         signal and is not exclusive, otherwise 30s.",
         Shape::Text(&rule::UP_TO_AN_HOUR),
     ),
 ]);

@@ -16,7 +16,7 @@ use crate::size::ByteSize;
 pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
 
 /// The value that removes a key of the manifest.
-const OFF: &str = "off";
+pub(super) const OFF: &str = "off";
 
 /// The key that decides whether the previous release stays warm.
 pub const KEEP_WARM_KEY: &str = "keep_warm";

@@ -43,6 +43,7 @@ features! {
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         CompleteUndeletes: "undeleting an application with its accounts and buckets, or by its ID",
         HeldPreviews: "deploying a preview that was held back",
+        ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",

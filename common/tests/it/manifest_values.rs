@@ -300,3 +300,21 @@ fn block_scalars_and_tags_of_yaml_are_text() {
     assert_eq!(env.get("LITERAL").map(String::as_str), Some("a\nb"));
     assert_eq!(env.get("TAGGED").map(String::as_str), Some("1.0"));
 }
+
+#[test]
+fn grace_period_counts_as_set_only_for_the_type_that_names_it() {
+    use common::manifest::overrides::Overrides;
+    use common::manifest::sets_grace;
+
+    let text = "instances: [{name: web, stop: {grace: 30s}}, {name: worker, stop: {signal: INT}}]";
+    let web = "web".parse().unwrap();
+    let worker = "worker".parse().unwrap();
+    let set = |name: &str, value: &str| {
+        Overrides::from([(name.parse().unwrap(), [("stop.grace".to_owned(), value.to_owned())].into())])
+    };
+
+    assert!(sets_grace(text, &Overrides::new(), &web));
+    assert!(!sets_grace(text, &Overrides::new(), &worker));
+    assert!(sets_grace(text, &set("worker", "30s"), &worker));
+    assert!(!sets_grace(text, &set("web", "off"), &web));
+}

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use common::assignment::Subject;
+use common::grace::ShorteningReason;
 use common::id::InstanceId;
 use common::instance::Failure;
 use common::toolchain::Toolchain;
@@ -164,6 +165,17 @@ impl Executor {
     /// Starts a task that the heart awaits before it exits.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(host::boxed(task));
+    }
+
+    /// Tells the shim of a stopping instance to shorten the grace period.
+    pub(crate) fn shorten_grace(&self, instance: InstanceId, reason: ShorteningReason) {
+        let run_directory = self.directories.instance(instance).run();
+        self.spawn(async move {
+            let request = move || crate::process::shim::shorten_grace(&run_directory, reason);
+            if let Err(error) = host::blocking(request).await {
+                tracing::warn!(%instance, %error, "could not tell a supervisor to shorten the grace period");
+            }
+        });
     }
 
     /// Kills what is left of this run of an instance, unless a task is already doing so.

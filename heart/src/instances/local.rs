@@ -233,7 +233,7 @@ impl Entry {
     pub fn new(assigned: &AssignedInstance, boot_id: &str) -> Self {
         Self {
             package: assigned.package.clone(),
-            grace: assigned.stop.grace,
+            grace: assigned.longest_grace(),
             is_laid_out: false,
             boot_id: boot_id.to_owned(),
             is_synced: false,

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use common::assignment::{AssignedInstance, Assignment, BuildState};
+use common::grace::{SHORT_GRACE, ShorteningReason};
 use common::id::{InstanceId, JobId};
 use common::instance::InstanceGoal;
 use common::time::Span;
@@ -73,6 +74,33 @@ pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Mome
 
     let grace = local.instances.get(&id).map_or(Span(0), |actual| actual.entry.grace);
     now.after(grace).after(KILL_MARGIN)
+}
+
+/// When the heart itself kills a process whose grace period is shortened at `now`.
+pub fn shortened_kill_at(now: Moment) -> Moment {
+    now.after(SHORT_GRACE).after(KILL_MARGIN)
+}
+
+/// The stopping instances whose grace period must be shortened now.
+pub fn due_shortenings(assignment: &Assignment, local: &Local, now: Moment) -> Vec<(InstanceId, ShorteningReason)> {
+    let latest_kill = shortened_kill_at(now);
+    local
+        .instances
+        .iter()
+        .filter(|(_, actual)| matches!(actual.condition, Condition::Stopping { kill_at, .. } if kill_at > latest_kill))
+        .filter_map(|(id, _)| Some((*id, shortening_reason(assignment, *id)?)))
+        .collect()
+}
+
+/// Why a stopping instance does not get its whole grace period.
+fn shortening_reason(assignment: &Assignment, id: InstanceId) -> Option<ShorteningReason> {
+    if let Some(reason) = assignment.shortened_grace.get(&id) {
+        return Some(*reason);
+    }
+
+    // A worker that should run has no successor, so its queue waits until it has started again.
+    let assigned = assignment.instances.iter().find(|assigned| assigned.id == id)?;
+    (assigned.goal == InstanceGoal::Running && assigned.task_grace.is_some()).then_some(ShorteningReason::Restart)
 }
 
 /// The state that an instance should have. `assigned` is none if the instance is not in the assignment.

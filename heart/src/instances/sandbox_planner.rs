@@ -261,6 +261,7 @@ impl NodeProbe<'_> {
             streams: None,
             stop_signal: StopSignal::Kill,
             grace: Span(0),
+            task_grace: None,
             log_directory: directory.log(),
             log_limits: LogLimits::default(),
             lease: None,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use common::assignment::{AssignedInstance, Assignment};
 use common::fence::{FenceReport, LeaseState};
+use common::grace::{SHORT_GRACE, ShorteningReason};
 use common::id::{InstanceId, JobId};
 use common::time::Span;
 use node::tls::wall_clock;
@@ -248,6 +249,9 @@ impl MainLoop {
             for action in plan::plan(&assignment, &self.local, now) {
                 self.execute(action, &assignment, now);
             }
+            for (id, reason) in plan::due_shortenings(&assignment, &self.local, now) {
+                self.shorten_grace(id, reason, now);
+            }
             self.begin_housekeeping(&assignment, now);
         }
 
@@ -385,6 +389,12 @@ impl MainLoop {
             runs::request_stop(process);
             self.executor.crash.at(CrashPoint::AfterStop);
         }
+    }
+
+    fn shorten_grace(&mut self, id: InstanceId, reason: ShorteningReason, now: Moment) {
+        self.local.begin_stop(id, plan::shortened_kill_at(now));
+        self.local.record_stop_deadline(id, wall_clock().after(SHORT_GRACE));
+        self.executor.shorten_grace(id, reason);
     }
 
     fn build(&mut self, assignment: &Assignment, job: JobId) {

@@ -277,6 +277,10 @@ impl WatchedRun {
             && process.application.pid == self.pid
         {
             tracing::info!(pid = self.pid, "restarting an instance whose kept directories were restored");
+            let reason = common::grace::ShorteningReason::Restart;
+            if let Err(error) = crate::process::shim::shorten_default_grace(&self.directory.run(), reason) {
+                tracing::warn!(pid = self.pid, %error, "could not tell a supervisor to shorten the grace period");
+            }
             crate::process::runs::request_stop(&process);
         }
         self.was_stale = is_stale;

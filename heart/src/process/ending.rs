@@ -97,7 +97,8 @@ impl End {
             && let Some(StoredSpecification { specification, .. }) = &stored
             && record.exceeded_grace
         {
-            let kill = DeadlineKill { at: record.at, grace: specification.grace };
+            let grace = record.grace.unwrap_or(specification.grace);
+            let kill = DeadlineKill { at: record.at, grace, shortened: record.shortened };
             description.push_str(&describe_deadline_kill(kill, &record.ending, specification));
             deadline_kill = (!specification.is_managed_server()).then_some(kill);
         } else if stop_requested {

@@ -170,6 +170,7 @@ impl Scripts<'_> {
             directory: self.directory.clone(),
             stop_signal: StopSignal::Term,
             grace: GRACE_PERIOD,
+            task_grace: None,
             log_directory: self.log_directory.clone(),
             log_limits: self.log_limits,
             lease: self.lease.clone(),

@@ -56,8 +56,10 @@ mod tree;
 mod users;
 
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 
+use common::grace::ShorteningReason;
 use rustix::process::Signal;
 
 use crate::machine::processes::ProcessIdentity;
@@ -70,7 +72,7 @@ pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
 pub use orphans::{cancel, kill_tree, kill_tree_of};
 pub(crate) use record::StopRecord;
-pub use record::{Ending, ExitRecord, ProcessRecord, Started};
+pub use record::{Ending, ExitRecord, ProcessRecord, Started, shorten_grace};
 pub use secrets::Secrets;
 pub use spawner::{SpawnError, Spawner};
 pub use specification::Specification;
@@ -110,6 +112,17 @@ pub fn main() -> ExitCode {
 /// If the shim cannot be signalled.
 pub fn request_stop(shim: &ProcessIdentity) -> io::Result<()> {
     orphans::signal_process(shim, Signal::TERM)
+}
+
+/// Like [`shorten_grace`], but only for a worker with the default grace period. A user's `stop.grace` stays. Blocks.
+///
+/// # Errors
+/// If the run's specification cannot be read, or the request cannot be written.
+pub fn shorten_default_grace(run_directory: &Path, reason: ShorteningReason) -> io::Result<()> {
+    if StoredSpecification::read(run_directory)?.specification.task_grace.is_none() {
+        return Ok(());
+    }
+    shorten_grace(run_directory, reason)
 }
 
 /// Makes a shim read its leases again, because its data may need one from now on. If the shim has already exited, this

@@ -46,6 +46,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
         admitted: Vec::new(),
         boundary: None,
         fences: None,
+        shortened_grace: BTreeMap::new(),
         log_drains: Vec::new(),
     }
 }
@@ -82,6 +83,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         limits: Limits::default(),
         health: None,
         stop: StopSpec::default(),
+        task_grace: None,
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(5),
         directory: None,

@@ -347,6 +347,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         limits: Limits::default(),
         health: None,
         stop: StopSpec { grace: Span::seconds(5), ..StopSpec::default() },
+        task_grace: None,
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(1),
         directory: None,

@@ -97,6 +97,7 @@ impl Pacemaker {
             admitted: Vec::new(),
             boundary: None,
             fences: None,
+            shortened_grace: BTreeMap::new(),
             log_drains: Vec::new(),
         };
         let shared = Arc::new(Shared {

@@ -1,11 +1,12 @@
 //! Applying the leader's plan, action by action.
 
 use common::id::Generation;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
 use crate::instances::goals::{self, change_goal};
-use crate::instances::{observe, placing};
+use crate::instances::{grace, observe, placing};
 use crate::jobs::build::{assign_build, fail_build, finish_build};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::silence;
@@ -26,6 +27,11 @@ pub struct Act {
 }
 
 impl LogCommand for Act {
+    fn needs(&self) -> Option<Feature> {
+        let shortens_grace = self.actions.iter().any(|action| matches!(action, Action::ShortenGrace { .. }));
+        shortens_grace.then_some(Feature::ShortenedGracePeriods)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -63,6 +69,7 @@ fn perform(change: &mut Transition<'_>, action: &Action) -> Result<(), Rejection
         Action::BeginDrain { instance, generation } => goals::begin_drain(change, *instance, *generation),
         Action::Restore { instance, generation } => goals::restore(change, *instance, *generation),
         Action::Unassign { instance, generation } => goals::unassign(change, *instance, *generation),
+        Action::ShortenGrace { instances, reason } => grace::shorten_planned(change, instances, *reason),
         Action::CompleteStep { job, step } => job_steps::complete_step(change, *job, *step),
         Action::AutoRollback { application, from } => auto_rollback::roll_back(change, *application, *from),
         Action::EndWarm { application, version, until } => end_warm(change, *application, *version, *until),

@@ -5,6 +5,7 @@
 //! again. A stale action changes nothing, and [`Outcome::Acted`](crate::command::Outcome::Acted) reports it.
 
 use common::assignment::PackageReference;
+use common::grace::ShorteningReason;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, JobId, NodeId, VersionNumber};
 use common::instance::{Failure, InstanceGoal};
 use common::job::StepName;
@@ -147,6 +148,13 @@ pub enum Action {
         instance: InstanceId,
         /// Fence: the instance's generation.
         generation: Generation,
+    },
+    /// Gives workers only a short time more to finish. Fenced by each of them still finishing.
+    ShortenGrace {
+        /// The workers.
+        instances: Vec<InstanceId>,
+        /// Why they do not get their whole grace period.
+        reason: ShorteningReason,
     },
     /// Completes a step that waited for something outside the state, such as acknowledgments of routers or drained
     /// requests. The job continues.

@@ -118,7 +118,7 @@ commands! {
     network::tunnels { ReportTunnel }
     nodes::addresses { SetPublicAddresses }
     nodes::describe { DescribeNode, RegisterNode }
-    nodes::drain { DrainNode, UndrainNode, RemoveNode }
+    nodes::drain { DrainNode, UndrainNode, StopWorkers, RemoveNode }
     nodes::join { CreateJoinToken, JoinNode }
     nodes::membership { #[serde(rename = "NoteMemberRemoved")] RecordMemberRemoved }
     nodes::readmit { ReadmitNode }

@@ -8,6 +8,7 @@
 pub mod desired;
 pub mod desired_state;
 pub(crate) mod goals;
+pub mod grace;
 pub mod leases;
 pub mod moving;
 pub mod observe;

@@ -66,6 +66,8 @@ struct InstanceBefore {
     backend: Option<Backend>,
     /// The instance's node, while it counts as starting there.
     starting: Option<NodeId>,
+    /// The instance's node, while that node's assignment shortens its grace period.
+    shortened: Option<NodeId>,
 }
 
 /// The properties of an instance that its routes depend on.
@@ -89,6 +91,7 @@ impl InstanceBefore {
                 is_overloaded: instance.seen.is_overloaded,
             }),
             starting: instance.is_starting().then_some(instance.node),
+            shortened: instance.shortened_grace.is_some().then_some(instance.node),
         }
     }
 }
@@ -315,6 +318,7 @@ impl<'a> Transition<'a> {
 
         if !wanted_process && instance.wants_process() {
             instance.confinement = confinement;
+            instance.shortened_grace = None;
         }
         // A quiet instance stays quiet until its goal requires a process.
         instance.quiet &= !wanted_process && !instance.wants_process();

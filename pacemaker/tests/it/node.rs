@@ -90,6 +90,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
         admitted: Vec::new(),
         boundary: None,
         fences: None,
+        shortened_grace: BTreeMap::new(),
         log_drains: Vec::new(),
     };
     let mut sequence = 0;

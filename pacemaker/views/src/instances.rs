@@ -6,6 +6,7 @@
 pub mod assignment;
 pub(crate) mod candidates;
 pub mod explain;
+pub mod grace;
 pub mod network_faults;
 pub(crate) mod observe;
 pub mod one_off;

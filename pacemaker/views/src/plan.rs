@@ -27,6 +27,7 @@ use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
 
 use crate::instances::candidates::Candidates;
+use crate::instances::grace::plan_shortening;
 use crate::instances::observe::plan_observations;
 use crate::instances::placement::{placement_deadlines, plan_placement};
 use crate::jobs::build::plan_build;
@@ -165,7 +166,8 @@ impl Planner {
             .or_else(|| plan_runs(new_plan, application))
             .or_else(|| plan_step(new_plan, application))
             .or_else(|| releases::plan_rollback(new_plan, application))
-            .or_else(|| releases::plan_warm(new_plan, application));
+            .or_else(|| releases::plan_warm(new_plan, application))
+            .or_else(|| plan_shortening(new_plan.state, application));
         if let Some(action) = action {
             new_plan.add(action);
             return;

@@ -2,6 +2,7 @@
 
 mod drain;
 mod remove;
+pub(crate) mod workers;
 
 use clap::Subcommand;
 use common::api::network::{PublicAddresses, SET_ADDRESSES};
@@ -41,6 +42,12 @@ pub(crate) enum NodeVerb {
         /// Skip the confirmation prompt if files would stay behind, or no other machine takes instances.
         #[arg(long)]
         yes: bool,
+    },
+    /// Stop waiting for the workers that are finishing on a node: they are killed after 30 more seconds.
+    StopWorkers {
+        /// The node's number or name.
+        #[arg(value_parser = value::node)]
+        node: NodeArgument,
     },
     /// Set the addresses at which visitors and users reach a node.
     Address {
@@ -83,6 +90,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
             drain::confirm_risky_drain(connection, node, *yes).await?;
             drain::run(connection, node, *detach).await
         }
+        NodeVerb::StopWorkers { node } => workers::stop(connection, connection.node(node).await?).await,
         NodeVerb::Address { node, addresses } => {
             let node = connection.node(node).await?;
             let body = PublicAddresses { addresses: addresses.clone() };
@@ -221,6 +229,9 @@ fn detail(view: &NodeView) -> String {
     };
     for command in &view.commands {
         line("command", host::printable(&format!("{} of `{}`", command.describe(), command.application)));
+    }
+    for worker in &view.finishing {
+        line("finishing", worker.describe());
     }
     if let Some(protocol) = view.protocol {
         line("release", protocol.to_string());

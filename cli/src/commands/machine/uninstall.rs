@@ -48,7 +48,7 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     // An agent that was started by hand has the lock.
     let _lock = data.exists().then(|| NodeDirectory::lock(&data)).transpose().map_err(explain)?;
     let heart = data.join("heart");
-    applications::stop(&applications::running(&heart)).await.map_err(explain)?;
+    applications::stop(&heart, &applications::running(&heart)).await.map_err(explain)?;
     heart::mesh::stop(&heart).map_err(failed)?;
     heart::fence::process::stop(&heart).map_err(failed)?;
 

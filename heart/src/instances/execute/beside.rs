@@ -31,6 +31,7 @@ impl Shared {
             arguments: one_off.command,
             secrets: environment::secrets_of(assigned),
             streams: one_off.streams,
+            task_grace: None,
             log_directory: work_dir.log(),
             ..instance_spec
         };

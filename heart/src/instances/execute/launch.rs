@@ -348,6 +348,7 @@ impl PreparedLaunch {
             directory: self.paths.home,
             stop_signal: self.stop_signal,
             grace: assigned.stop.grace,
+            task_grace: assigned.task_grace,
             log_directory: self.directory.log(),
             log_limits: assigned.logs.unwrap_or_default().into(),
             lease: self.lease,

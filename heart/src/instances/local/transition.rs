@@ -265,6 +265,7 @@ impl Local {
         }
 
         local.entry.runs += 1;
+        local.entry.grace = assigned.longest_grace();
         local.entry.has_succeeded = false;
         local.work = Some(Work::Launching);
         Ok(())

@@ -171,6 +171,24 @@ fn manifest_grace_period_applies_unless_the_node_is_fenced() {
 }
 
 #[test]
+fn long_grace_period_is_shortened_once_if_the_leader_asks_or_the_worker_must_start_again() {
+    let worker = AssignedInstance { task_grace: Some(Span::seconds(3_600)), ..samples::instance(1) };
+    let replaced = AssignedInstance { goal: InstanceGoal::Registered, ..worker.clone() };
+    let mut removed = samples::assignment(Vec::new());
+    removed.shortened_grace.insert(ONE, ShorteningReason::Requested);
+    let due = |assignment: &Assignment, deadline: Moment| {
+        let local = Local { instances: BTreeMap::from([(ONE, in_condition(stopping(deadline)))]), ..Local::default() };
+        due_shortenings(assignment, &local, NOW)
+    };
+    let in_an_hour = NOW.after(Span::seconds(3_600));
+
+    assert_eq!(due(&samples::assignment(vec![replaced]), in_an_hour), []);
+    assert_eq!(due(&samples::assignment(vec![worker]), in_an_hour), [(ONE, ShorteningReason::Restart)]);
+    assert_eq!(due(&removed, in_an_hour), [(ONE, ShorteningReason::Requested)]);
+    assert_eq!(due(&removed, shortened_kill_at(NOW)), []);
+}
+
+#[test]
 fn builds_start_once_and_are_later_cancelled_or_forgotten() {
     let job = JobId(3);
     let mut assignment = samples::assignment(Vec::new());

@@ -1,5 +1,5 @@
 //! The records that a shim writes to disk: its processes (`process.json`), a stop in progress (`stop.json`), and how
-//! the run ended (`exit.json`).
+//! the run ended (`exit.json`). One record goes the other way: the request to shorten a grace period (`shorten.json`).
 //!
 //! All are written under a temporary name and renamed, so a reader sees a whole record or none. They are not flushed:
 //! after a power cut, the boot ID shows that these processes are no longer running.
@@ -8,8 +8,9 @@ use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
 
+use common::grace::ShorteningReason;
 use common::protocol::ProtocolVersion;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use host::remove_file_if_present;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ use crate::sandbox::LimitEvents;
 
 const PROCESS_FILE: &str = "process.json";
 const STOP_FILE: &str = "stop.json";
+const SHORTEN_FILE: &str = "shorten.json";
 const EXIT_FILE: &str = "exit.json";
 
 /// The processes of a run, written once the application has been executed.
@@ -73,6 +75,12 @@ pub struct ExitRecord {
     /// True if the grace period of a requested stop was too short: the shim ended processes that were still working.
     #[serde(default)]
     pub exceeded_grace: bool,
+    /// The grace period that a stop had in the end. Shims of earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace: Option<Span>,
+    /// Why that grace period was shortened, if it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortened: Option<ShorteningReason>,
     /// True if the shim stopped the application because a lease had expired.
     #[serde(default)]
     pub cut_off: bool,
@@ -165,10 +173,25 @@ impl ExitRecord {
     }
 }
 
+/// Tells the shim of a run that its stop may take only 30 more seconds. A shim that is not stopping yet counts them
+/// from the start of its stop. Blocks.
+///
+/// # Errors
+/// If the request cannot be written.
+pub fn shorten_grace(run_directory: &Path, reason: ShorteningReason) -> io::Result<()> {
+    write(&reason, run_directory, SHORTEN_FILE)
+}
+
+/// Reads the request of [`shorten_grace`], if there is one.
+pub(super) fn read_shortening(run_directory: &Path) -> io::Result<Option<ShorteningReason>> {
+    read(&run_directory.join(SHORTEN_FILE))
+}
+
 /// Removes the records of an earlier run.
 pub(crate) fn remove_all(run_directory: &Path) -> io::Result<()> {
     remove_file_if_present(&run_directory.join(PROCESS_FILE))?;
     remove_file_if_present(&run_directory.join(STOP_FILE))?;
+    remove_file_if_present(&run_directory.join(SHORTEN_FILE))?;
     remove_file_if_present(&run_directory.join(EXIT_FILE))
 }
 

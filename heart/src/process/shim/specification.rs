@@ -53,6 +53,9 @@ pub struct Specification {
     pub stop_signal: StopSignal,
     /// The time between the stop signal and SIGKILL for the whole tree.
     pub grace: Span,
+    /// The longer grace period that applies while a program handles the stop signal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task_grace: Option<Span>,
     /// The directory for the output, which all runs of the instance share.
     pub log_directory: PathBuf,
     /// How much output to keep.

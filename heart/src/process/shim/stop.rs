@@ -8,6 +8,9 @@
 //! its children. The processes in front of it get the signal afterwards: they would end at once, or pass the signal on
 //! a second time. If no program handles the signal, all processes get it. None gets it twice.
 //!
+//! A worker's long grace period lasts only while such a program is running. So a process that ignores the signal, or
+//! that a finished program has left behind, is killed after 30 seconds.
+//!
 //! `snapshot` reads the process tree, `programs` recognizes shells and package managers, `steps` decides, and [`Stop`]
 //! acts. It repeats this whenever a process has ended.
 
@@ -18,6 +21,8 @@ mod steps;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use common::grace::{SHORT_GRACE, ShorteningReason};
+use common::time::Span;
 use rustix::process::Signal;
 
 use self::snapshot::Scope;
@@ -46,8 +51,13 @@ const LAST_CALL_DIVISOR: u32 = 10;
 #[derive(Debug)]
 pub(super) struct Stop {
     scope: Scope,
+    started: Instant,
     /// The end of the grace period.
     deadline: Instant,
+    /// How far the deadline may move while a program is finishing; none if it never moves.
+    task_deadline: Option<Instant>,
+    /// Why the grace period was shortened on request, if it was.
+    pub(super) shortened: Option<ShorteningReason>,
     /// When the remaining children get the signal; none once they have.
     last_call: Option<Instant>,
     /// What has been done to each process that is still running.
@@ -74,9 +84,13 @@ impl Stop {
 
         let now = Instant::now();
         let grace = if signal == Signal::KILL { Duration::ZERO } else { specification.grace.duration() };
+        let task_grace = if signal == Signal::KILL { None } else { specification.task_grace };
         Self {
             scope,
+            started: now,
             deadline: now + grace,
+            task_deadline: task_grace.map(|task_grace| now + task_grace.duration()),
+            shortened: None,
             last_call: Some(last_call_before(now + grace)),
             progress: BTreeMap::new(),
             next_snapshot: now,
@@ -91,8 +105,26 @@ impl Stop {
         self.deadline
     }
 
+    /// The length of the grace period. One that has moved is rounded to seconds, because users read it.
+    pub(super) fn grace(&self) -> Span {
+        let grace = self.deadline.saturating_duration_since(self.started);
+        let millis = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        let has_moved = self.task_deadline.is_some() || self.shortened.is_some();
+        if has_moved && millis > SHORT_GRACE.0 { Span(millis - millis % 1_000) } else { Span(millis) }
+    }
+
+    /// Leaves only [`SHORT_GRACE`] of the grace period.
+    pub(super) fn shorten_for(&mut self, reason: ShorteningReason) {
+        let limit = Instant::now() + SHORT_GRACE.duration();
+        if limit < self.task_deadline.unwrap_or(self.deadline) {
+            self.shortened = Some(reason);
+            self.shorten(limit);
+        }
+    }
+
     /// Ends the grace period no later than `limit`.
     pub(super) fn shorten(&mut self, limit: Instant) {
+        self.task_deadline = self.task_deadline.map(|task_deadline| task_deadline.min(limit));
         if limit < self.deadline {
             self.deadline = limit;
             self.last_call = self.last_call.map(|last_call| last_call.min(last_call_before(limit)));
@@ -118,9 +150,21 @@ impl Stop {
             self.next_snapshot = now + SNAPSHOT_INTERVAL;
         }
 
+        self.extend_for_tasks(now);
         if self.last_call.take_if(|last_call| *last_call <= now).is_some() {
             let has_signalled = self.take_steps(Phase::LastCall);
             self.has_interrupted_work = has_signalled && self.is_finishing();
+        }
+    }
+
+    /// Keeps the deadline [`SHORT_GRACE`] ahead while a program is finishing, up to the limit for tasks.
+    fn extend_for_tasks(&mut self, now: Instant) {
+        let Some(task_deadline) = self.task_deadline else { return };
+
+        let deadline = task_deadline.min(now + SHORT_GRACE.duration());
+        if deadline > self.deadline && self.is_finishing() {
+            self.deadline = deadline;
+            self.last_call = self.last_call.map(|_| last_call_before(deadline));
         }
     }
 

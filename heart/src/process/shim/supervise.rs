@@ -18,7 +18,7 @@ use super::init::InitProcess;
 use super::launch::{LaunchedProcess, launch};
 use super::lease::LeaseWatcher;
 use super::log::{Step, Writer};
-use super::record::{Ending, ExitRecord, ProcessRecord, Started, StopRecord};
+use super::record::{Ending, ExitRecord, ProcessRecord, Started, StopRecord, read_shortening};
 use super::specification::{Specification, StoredSpecification, is_cancelled};
 use super::start_request::LaunchRequest;
 use super::stop::{self, Stop};
@@ -74,6 +74,8 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pi
     let lost_bytes = supervision.drain_output();
     let mut record = exit_record(supervision.final_ending(ending), supervision.stop.is_some(), lost_bytes);
     record.exceeded_grace = supervision.has_exceeded_grace();
+    record.grace = supervision.stop.as_ref().map(Stop::grace);
+    record.shortened = supervision.stop.as_ref().and_then(|stop| stop.shortened);
     record.cut_off = supervision.is_cut_off;
     record.refused = supervision.refused;
     record.write(run_directory)
@@ -191,6 +193,12 @@ impl<'a> Supervision<'a> {
                 return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
             if let Some(stop) = &mut self.stop {
+                // If the request is unreadable, the heart kills the run at the shortened deadline.
+                if stop.shortened.is_none()
+                    && let Ok(Some(reason)) = read_shortening(&self.request.run_directory)
+                {
+                    stop.shorten_for(reason);
+                }
                 stop.advance();
             }
 
@@ -282,7 +290,8 @@ impl<'a> Supervision<'a> {
         while let Ok(Some(signal)) = self.signals.read_signal() {
             if signal.ssi_signo == libc::SIGTERM.unsigned_abs() && self.stop.is_none() {
                 self.begin_stop().advance();
-                let record = StopRecord { deadline: wall_clock().after(self.specification.grace) };
+                let longest_grace = self.specification.task_grace.unwrap_or(self.specification.grace);
+                let record = StopRecord { deadline: wall_clock().after(longest_grace) };
                 // Without the record, the next heart asks for the stop again, which changes nothing.
                 record.write(&self.request.run_directory).ok();
             }
@@ -390,6 +399,8 @@ fn exit_record(ending: Ending, stop_requested: bool, output_lost: u64) -> ExitRe
         at: wall_clock(),
         stop_requested,
         exceeded_grace: false,
+        grace: None,
+        shortened: None,
         cut_off: false,
         refused: LimitEvents::default(),
         output_lost,

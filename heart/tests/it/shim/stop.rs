@@ -155,3 +155,35 @@ fn processes_without_a_handler_all_end_at_once() {
     assert!(!run.wait_exit().exceeded_grace);
     assert_eq!(run.output(), "up\n");
 }
+
+/// A run with the short and the long grace period of a worker, whose script has printed `up`.
+fn run_with_task_grace(script: &str) -> Run {
+    let run = Run::new();
+    let mut specification = run.shell(script);
+    specification.grace = Span(300);
+    specification.task_grace = Some(Span::seconds(3600));
+    run.start(&specification);
+    run.wait_output("up");
+    run
+}
+
+#[test]
+fn worker_that_handles_the_signal_outlasts_the_short_grace_period() {
+    let run = run_with_task_grace("trap 'sleep 1; echo done; exit' TERM; echo up; sleep 1000 & wait");
+
+    run.stop();
+
+    assert!(!run.wait_exit().exceeded_grace);
+    assert!(run.output().contains("done"), "{}", run.output());
+}
+
+#[test]
+fn worker_that_ignores_the_signal_gets_only_the_short_grace_period() {
+    let run = run_with_task_grace("trap '' TERM; echo up; sleep 1000");
+
+    run.stop();
+
+    let exit = run.wait_exit();
+    assert!(exit.exceeded_grace);
+    assert_eq!(exit.grace, Some(Span(300)));
+}

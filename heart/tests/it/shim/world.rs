@@ -61,6 +61,7 @@ impl Run {
             streams: None,
             stop_signal: StopSignal::Term,
             grace: Span::seconds(20),
+            task_grace: None,
             log_directory: self.log_directory(),
             log_limits: LogLimits::default(),
             lease: None,

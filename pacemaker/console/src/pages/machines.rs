@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::LIST as APPLICATIONS;
+use common::api::background::AwaitedWorker;
 use common::api::cluster::VIEW as CLUSTER;
-use common::api::nodes::{DELETE, DRAIN, LIST, NodeOutage, NodeRemoval, StoredData, UNDRAIN, VIEW};
+use common::api::nodes::{DELETE, DRAIN, LIST, NodeOutage, NodeRemoval, STOP_WORKERS, StoredData, UNDRAIN, VIEW};
 use common::api::statistics::{NODES, NodePoint, NodeSeries, StatisticsQuery};
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, NodeEntry};
 use common::id::NodeId;
@@ -32,6 +33,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/machines/{node}", page(show))
         .route("/machines/{node}/drain", form(drain))
         .route("/machines/{node}/undrain", form(undrain))
+        .route("/machines/{node}/stop-workers", form(stop_workers))
         .route("/machines/{node}/remove", form(remove))
 }
 
@@ -181,6 +183,10 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
             @if let Some(expires) = view.certificate_expires { dt { "Certificate expires" } dd { (time(expires)) } }
         }
         @if view.outage.is_none() { (only_copies(&view.data)) }
+        @for worker in &view.finishing {
+            p .note { (sentence(&format!("{} is finishing its work", worker.describe()))) }
+        }
+        @if rights.everywhere(UserRole::Operator) { (stop_workers_form(id, &view.finishing)) }
         @for limitation in limitations { p .note { (sentence(limitation)) } }
     };
 
@@ -188,6 +194,18 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
         .live("machine", summary)
         .live("graphs", graphs(series))
         .live("instances", instances(node, &applications)))
+}
+
+/// The form that ends the wait for a node's finishing workers, if it has any.
+fn stop_workers_form(id: NodeId, workers: &[AwaitedWorker]) -> Markup {
+    html! {
+        @if !workers.is_empty() {
+            form method="post" action=(format!("/machines/{id}/stop-workers")) {
+                (confirmation("Kill these workers unless they finish within 30 seconds? Their tasks are interrupted."))
+                button .danger { "Stop waiting" }
+            }
+        }
+    }
 }
 
 /// The form that drains a node, returns it to service or removes it. `data` is what only this node has.
@@ -274,6 +292,11 @@ fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
 
 async fn drain(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&DRAIN, id, &()).await?;
+    redirect(format!("/machines/{id}"))
+}
+
+async fn stop_workers(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&STOP_WORKERS, id, &()).await?;
     redirect(format!("/machines/{id}"))
 }
 

@@ -48,12 +48,7 @@ impl DesiredType<'_> {
 }
 
 /// True if a type must have no processes, although the goal of its version is to run.
-pub(crate) fn must_not_run(
-    state: &State,
-    application: &Application,
-    version: &Version,
-    spec: &InstanceTypeSpec,
-) -> bool {
+pub fn must_not_run(state: &State, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
     let is_stopped =
         || application.has_stopped(spec) && !previews::runs_although_stopped(state, application, version, spec);
     application.is_held

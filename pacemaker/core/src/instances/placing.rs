@@ -98,6 +98,7 @@ pub(crate) fn add_instance(
         quiet: goal == InstanceGoal::Registered,
         is_moving: false,
         confinement,
+        shortened_grace: None,
     });
     instance_id
 }

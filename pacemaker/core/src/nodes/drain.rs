@@ -1,9 +1,11 @@
 //! Draining a node, and removing it.
 
-use common::id::NodeId;
+use common::grace::ShorteningReason;
+use common::id::{InstanceId, NodeId};
 use common::instance::InstanceState;
 use common::job::StepName;
 use common::node::Role;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,7 @@ use crate::data::lost::lost_with;
 use crate::data::only_copies::{check_only_copies, only_copies};
 use crate::data::standbys::files::remove_from_file_standbys;
 use crate::data::standbys::postgres;
-use crate::instances::leases;
+use crate::instances::{grace, leases};
 use crate::jobs::build::lose_builder;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
@@ -63,6 +65,35 @@ impl LogCommand for UndrainNode {
     /// Repeating it changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         set_draining(change, self.node, false)
+    }
+}
+
+/// Shortens the grace period of the workers that are finishing on a node, so that its drain need not wait for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopWorkers {
+    /// The node.
+    pub node: NodeId,
+}
+
+impl LogCommand for StopWorkers {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::ShortenedGracePeriods)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let text = format!("stopped the finishing workers on {}", state.describe_node(self.node));
+        Some(AuditMessage::cluster(text))
+    }
+
+    /// Workers that have not been told to stop are not affected.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if !change.state.nodes.contains_key(&self.node) {
+            return Err(node_not_found(self.node));
+        }
+
+        let instances: Vec<InstanceId> = change.state.placed_on(self.node).copied().collect();
+        grace::shorten(change, &instances, ShorteningReason::Requested);
+        Ok(Outcome::Done)
     }
 }
 

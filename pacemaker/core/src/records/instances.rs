@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::assignment::InstanceReport;
+use common::grace::ShorteningReason;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{Failure, InstanceGoal, InstanceState};
 use common::isolation::Confinement;
@@ -56,6 +57,9 @@ pub struct Instance {
     /// The isolation that applied when the cluster last started it. Restarts after a crash keep it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub confinement: Confinement,
+    /// Set if it is a stopping worker that does not get its whole grace period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortened_grace: Option<ShorteningReason>,
 }
 
 impl Instance {

@@ -111,6 +111,11 @@ impl Transition<'_> {
                 reassigned.extend(nodes.map(|(node, _)| node));
             }
 
+            let shortened = |instance: &Option<InstanceBefore>| instance.as_ref()?.shortened;
+            if shortened(&before) != shortened(&after) {
+                reassigned.extend(shortened(&before).into_iter().chain(shortened(&after)));
+            }
+
             let starting = |instance: &Option<InstanceBefore>| instance.as_ref()?.starting;
             if starting(&before) != starting(&after) {
                 self.count_starting(starting(&before), starting(&after));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::api::nodes::{
-    DELETE, DRAIN, NodeRemoval, READMIT, SHUTDOWN, ShutdownNotice, ShutdownProgress, UNDRAIN, VIEW,
+    DELETE, DRAIN, NodeRemoval, READMIT, SHUTDOWN, STOP_WORKERS, ShutdownNotice, ShutdownProgress, UNDRAIN, VIEW,
 };
 use common::api::{NoQuery, NodeView};
 use common::assignment::REPORT_INTERVAL;
@@ -11,12 +11,15 @@ use common::id::NodeId;
 use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode};
+use pacemaker_core::command::{
+    Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, StopWorkers, UndrainNode,
+};
 use pacemaker_core::data::only_copies::{check_only_copies, only_copies};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::nodes::drain;
 use pacemaker_views::applications::commands;
 use pacemaker_views::data::moves::draining;
+use pacemaker_views::instances::grace::awaited_workers;
 use pacemaker_views::nodes::shutdown;
 use pacemaker_views::problems::nodes::outage_of;
 
@@ -38,6 +41,7 @@ pub(super) fn endpoints() -> Vec<Route> {
         typed_route(&READMIT, readmit),
         typed_route(&DRAIN, drain),
         typed_route(&UNDRAIN, undrain),
+        typed_route(&STOP_WORKERS, stop_workers),
         typed_route(&SHUTDOWN, shutdown),
     ]
 }
@@ -64,6 +68,7 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
         data,
         is_moving_data: api.read(|state| draining::is_moving_data_from(state, id)),
         commands: api.read(|state| commands::running_on(state, id)),
+        finishing: api.read(|state| awaited_workers(state, id)),
         certificate_expires: certificate_expires(&api, id),
         outage: api.read(|state| outage_of(state, id)),
     })
@@ -91,6 +96,11 @@ async fn drain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
 
 async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::UndrainNode(UndrainNode { node: call.path });
+    api.submit(call.key.attach_to(command)).await
+}
+
+async fn stop_workers(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
+    let command = Command::StopWorkers(StopWorkers { node: call.path });
     api.submit(call.key.attach_to(command)).await
 }
 

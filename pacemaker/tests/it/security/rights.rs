@@ -310,6 +310,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("delete", nodes::VIEW.path, User(Operator)),
     ("post", nodes::DRAIN.path, User(Operator)),
     ("post", nodes::UNDRAIN.path, User(Operator)),
+    ("post", nodes::STOP_WORKERS.path, User(Operator)),
     ("post", nodes::READMIT.path, User(Operator)),
 ];
 

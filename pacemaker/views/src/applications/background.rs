@@ -2,6 +2,7 @@
 
 use common::api::background::{FinishingWorker, KilledInstance, WarmRelease};
 use common::application::InstanceTypeSpec;
+use common::grace::SHORT_GRACE;
 use common::id::ApplicationId;
 use common::instance::{InstanceGoal, InstanceState};
 use common::time::Timestamp;
@@ -10,6 +11,8 @@ use pacemaker_core::instances::desired::DesiredInstance;
 use pacemaker_core::instances::desired_state::{desired_type, goal_of_type};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version};
+
+use crate::instances::grace::task_grace;
 
 /// The warm release. None if nothing of it keeps running, because it has only workers and exclusive types.
 pub(super) fn warm_release(state: &State, application: &Application) -> Option<WarmRelease> {
@@ -76,12 +79,16 @@ fn finishing_workers_of_type(
             } else {
                 return None;
             };
+            let mut deadline = signal_time.after(task_grace(version, spec).unwrap_or(spec.stop.grace));
+            if instance.shortened_grace.is_some() {
+                deadline = deadline.min(now.after(SHORT_GRACE));
+            }
             Some(FinishingWorker {
                 instance: instance.id,
                 instance_type: spec.name.clone(),
                 version: version.number,
                 node: instance.node,
-                deadline: signal_time.after(spec.stop.grace),
+                deadline,
             })
         })
         .collect()

@@ -34,6 +34,7 @@ use pacemaker_core::toolchains::servers;
 use self::commands::assigned_commands;
 use crate::crons::calls;
 use crate::data::standbys::files::fence::assigned_fences;
+use crate::instances::grace;
 use crate::log_drains::assigned_log_drains;
 use crate::network::{firewall, peers};
 use crate::{definition, isolation, kept_paths, services, toolchains, workspaces};
@@ -81,6 +82,7 @@ pub fn assignment(state: &State, node: NodeId, term: u64) -> Option<Assignment> 
         admitted: firewall::admitted_networks(state, node),
         boundary: isolation::boundary(state),
         fences: assigned_fences(state, node),
+        shortened_grace: grace::shortened_on(state, node),
     })
 }
 
@@ -100,6 +102,11 @@ fn assigned_instance(state: &State, instance: &Instance) -> Option<AssignedInsta
 
     let mut assigned = instance_of(state, application, version, spec, placed)?;
     assigned.runtime.leave_out_compilers(&spec.startup);
+    if assigned.standalone {
+        assigned.task_grace = grace::task_grace(version, spec);
+        let (name, value) = grace::stop_timeout_variable(assigned.longest_grace());
+        assigned.env.insert(name, value);
+    }
     Some(assigned)
 }
 
@@ -155,6 +162,7 @@ pub(super) fn instance_of(
         logs: version.spec.logs,
         health: spec.health.clone(),
         stop: spec.stop.clone(),
+        task_grace: None,
         start_timeout: spec.start_timeout,
         standalone_wait: spec.standalone_wait,
         cron_key: has_crons(application, version).then(|| application.cron_key.clone()).flatten(),

@@ -26,6 +26,7 @@ use common::assignment::Load;
 use common::id::{Generation, NodeId};
 use common::time::Timestamp;
 use pacemaker_core::State;
+use pacemaker_core::instances::grace::is_finishing_worker;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::nodes::NodeRecord;
 
@@ -201,12 +202,13 @@ impl Candidates {
     }
 }
 
-/// The memory that the instances of a node may use by their limits, in bytes.
+/// The memory that the instances of a node may use by their limits, in bytes. Finishing workers count too, because
+/// they may keep running for an hour.
 fn reserved_on(state: &State, node: &NodeRecord) -> u64 {
     node.instances
         .iter()
         .filter_map(|id| state.instances().get(id))
-        .filter(|instance| instance.wants_process())
+        .filter(|instance| instance.wants_process() || is_finishing_worker(state, instance))
         .filter_map(|instance| {
             let application = state.applications().get(&instance.application)?;
             let version = application.versions.get(&instance.version)?;

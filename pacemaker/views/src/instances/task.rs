@@ -91,6 +91,7 @@ pub fn task(
         limits: Limits::default(),
         health: None,
         stop: StopSpec::default(),
+        task_grace: None,
         start_timeout: Span(0),
         standalone_wait: Span(0),
         directory: None,

@@ -65,7 +65,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         imports [ABANDON]
         jobs [ABORT SET_FINDINGS]
         moves [START REBALANCE]
-        nodes [DRAIN UNDRAIN]
+        nodes [DRAIN UNDRAIN STOP_WORKERS]
         notifications [TEST HEARTBEAT SET_HEARTBEAT]
         offers [CHECK]
         packages [LOOK_UP UPLOAD ASSEMBLE PARTS_SUPPORT STORE_PARTS]

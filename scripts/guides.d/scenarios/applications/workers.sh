@@ -1,4 +1,4 @@
-# The plan of a project with Celery is shown. Then a worker with an endless task meets its grace period.
+# The plan of a project with Celery is shown. Then a worker that ignores the signal meets its grace period.
 start_cluster 1
 
 mkdir -p celery/shop/shop
@@ -21,7 +21,7 @@ block procfile >Procfile
 cat >worker.py <<'END'
 import signal
 
-signal.signal(signal.SIGTERM, lambda *_: print("finishing the current task", flush=True))
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
 while True:
     signal.pause()
 END

@@ -12,6 +12,7 @@ use common::time::Span;
 use host::printable;
 use tokio::time::Instant;
 
+use super::workers::{WorkerNotices, describe_worker_wait};
 use super::{fetch_node, suggest_list};
 use crate::commands::keep::{UnkeptFiles, unkept_files_on_node};
 use crate::connection::Connection;
@@ -109,6 +110,9 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
             for command in &node_view.commands {
                 text.push_str(&format!("\nIt is {}.", describe_wait(command)));
             }
+            for worker in &node_view.finishing {
+                text.push_str(&format!("\nIt is {}.", describe_worker_wait(worker, node)));
+            }
             text
         }
     })
@@ -156,6 +160,7 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut remaining = None;
     let mut named_commands: Vec<RunningCommand> = Vec::new();
+    let mut worker_notices = WorkerNotices::default();
     let mut last_progress = Instant::now();
     let mut last_contact = Instant::now();
 
@@ -185,8 +190,9 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
             connection.inform(&describe_wait(command));
         }
         named_commands.clone_from(&node_view.commands);
+        worker_notices.print(connection, &node_view);
 
-        let has_more_to_move = node_view.instances > 0 || node_view.is_moving_data;
+        let has_more_to_move = node_view.instances > node_view.finishing.len() as u64 || node_view.is_moving_data;
         if remaining != Some(node_view.instances) {
             remaining = Some(node_view.instances);
             last_progress = Instant::now();

@@ -13,6 +13,7 @@ use super::rolling::RollingChange;
 use super::server::{Server, Uploader};
 use crate::commands::cluster::RebootArguments;
 use crate::commands::keep::{UnkeptFiles, unkept_files_on_node};
+use crate::commands::node::workers;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
@@ -55,7 +56,11 @@ pub(crate) async fn run(connection: &Connection, arguments: &RebootArguments) ->
     while !servers.is_empty() {
         let (node, server) = rolling.take_next(&mut servers).await;
         connection.inform(&format!("{server}: rebooting node {node}"));
-        if let Err(error) = reboot(&rolling, &server).await {
+        let result = tokio::select! {
+            result = reboot(&rolling, &server) => result,
+            never = workers::print_waits(connection, node) => match never {},
+        };
+        if let Err(error) = result {
             let mut advice = format!("check node {node} ({server}) and `pm cluster status`");
             let rest: Vec<_> = servers.iter().map(|(node, _)| node.to_string()).collect();
             if !rest.is_empty() {

@@ -45,6 +45,7 @@ impl Fixture {
             streams: None,
             stop_signal: StopSignal::Term,
             grace: Span::default(),
+            task_grace: None,
             log_directory: PathBuf::from("/"),
             log_limits: LogLimits::default(),
             lease: None,

@@ -91,7 +91,7 @@ fn killed_worker_is_reported_after_its_removal() {
     let worker = remove_worker(&mut world, application);
     world.eventually("the worker is removed", 5_000, |world| !world.state.instances().contains_key(&worker.id));
 
-    let kill = DeadlineKill { at: world.now, grace: with_worker().instance_types[1].stop.grace };
+    let kill = DeadlineKill { at: world.now, grace: with_worker().instance_types[1].stop.grace, shortened: None };
     world.reports.hearts.get_mut(&worker.node).unwrap().report.deadline_kills.insert(worker.id, kill);
 
     let killed = killed_instances(&world.state, application, &world.reports);

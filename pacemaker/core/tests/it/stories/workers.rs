@@ -2,13 +2,19 @@
 //! that is finishing its task delays nothing, and keeps its grace period.
 
 use common::application::VersionSpec;
-use common::id::{InstanceId, VersionNumber};
+use common::assignment::Assignment;
+use common::grace::{FINISHING_RELEASES_MAX, ShorteningReason, WORKER_GRACE};
+use common::id::{InstanceId, NodeId, VersionNumber};
 use common::instance::InstanceState;
 use common::job::JobState;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{Command, RejectionCode, Restart, Rollback, StartVersion, StopVersion};
+use pacemaker_core::command::{
+    Command, RejectionCode, Restart, Rollback, SetStopped, StartVersion, StopVersion, StopWorkers,
+};
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_views::instances::assignment::assignment;
+use pacemaker_views::instances::grace::awaited_workers;
 
 use crate::generators::{instance_type, standalone_type, version_spec};
 use crate::world::{Behaviour, SETTINGS, World};
@@ -249,4 +255,86 @@ fn later_releases_neither_wait_for_a_finishing_worker_nor_forget_it() {
 
     assert_eq!(workers_in(&world, InstanceState::Stopping), [finishing]);
     assert_eq!(world.state.instances()[&finishing].seen.state, InstanceState::Stopping);
+}
+
+/// The only node of [`with_busy_worker`].
+fn only_node(world: &World) -> NodeId {
+    *world.hearts.keys().next().unwrap()
+}
+
+fn only_assignment(world: &World) -> Assignment {
+    assignment(&world.state, only_node(world), 1).unwrap()
+}
+
+fn shortened(world: &World) -> Vec<(InstanceId, ShorteningReason)> {
+    only_assignment(world).shortened_grace.into_iter().collect()
+}
+
+#[test]
+fn only_a_worker_whose_successor_starts_at_once_gets_an_hour() {
+    let mut spec = with_worker();
+    spec.instance_types.extend([standalone_type("single", 1), standalone_type("chosen", 1)]);
+    for instance_type in &mut spec.instance_types {
+        instance_type.stop.grace = GRACE;
+    }
+    spec.instance_types[2].exclusive = true;
+    spec.instance_types[3].stop.grace = Span::seconds(60);
+    let mut world = World::new(90, 1);
+
+    world.deploy_ok(&spec);
+
+    let instances = only_assignment(&world).instances;
+    let of_type = |name: &str| instances.iter().find(|instance| instance.instance_type.as_str() == name).unwrap();
+    let periods = ["web", "work", "single", "chosen"].map(|name| of_type(name).longest_grace());
+    assert_eq!(periods, [GRACE, WORKER_GRACE, GRACE, Span::seconds(60)]);
+    assert_eq!(of_type("work").env["PM_STOP_TIMEOUT"], "3595");
+    assert_eq!(of_type("single").env["PM_STOP_TIMEOUT"], "25");
+}
+
+#[test]
+fn stopping_the_application_shortens_the_grace_period_of_an_earlier_release() {
+    let (mut world, first, finishing) = with_busy_worker(91, with_worker());
+    world.deploy_ok(&with_worker());
+    world.run_for(500);
+    assert_eq!(shortened(&world), []);
+
+    world.apply(&Command::SetStopped(SetStopped { application: first.application, is_stopped: true })).unwrap();
+    world.run_for(500);
+
+    assert_eq!(shortened(&world), [(finishing, ShorteningReason::OperationWaits)]);
+}
+
+#[test]
+fn oldest_release_must_end_when_too_many_are_finishing() {
+    let mut spec = with_worker();
+    spec.instance_types[1].stop.grace = GRACE;
+    let (mut world, _, oldest) = with_busy_worker(92, spec.clone());
+    let deploy = |world: &mut World| {
+        let (job, _) = world.deploy(&spec, Behaviour::FinishesLongTasks, true).unwrap();
+        world.finish(job);
+        world.run_for(500);
+    };
+    for _ in 0..FINISHING_RELEASES_MAX {
+        deploy(&mut world);
+    }
+    assert_eq!(shortened(&world), []);
+
+    deploy(&mut world);
+
+    assert_eq!(shortened(&world), [(oldest, ShorteningReason::TooManyReleases)]);
+}
+
+#[test]
+fn user_stops_waiting_for_the_finishing_workers_of_a_node() {
+    let (mut world, _, finishing) = with_busy_worker(93, with_worker());
+    world.deploy_ok(&with_worker());
+    world.run_for(500);
+    let node = only_node(&world);
+    let generation = only_assignment(&world).generation;
+    assert_eq!(awaited_workers(&world.state, node).len(), 1);
+
+    world.apply(&Command::StopWorkers(StopWorkers { node })).unwrap();
+
+    assert_eq!(shortened(&world), [(finishing, ShorteningReason::Requested)]);
+    assert!(only_assignment(&world).generation > generation);
 }
