@@ -29,14 +29,12 @@ use super::variables::Variables;
 use super::{Survey, slow_visitors};
 use crate::draft::cron::{Cron, CronAction};
 use crate::draft::programs::{image_of, program};
-use crate::draft::{Command, Draft, Keys, Process, StopSettings, label};
+use crate::draft::{Command, Draft, Keys, Process, label};
 use crate::evidence::dockerfile;
 use crate::languages::node::FILE as PACKAGE_FILE;
 
 /// The most queues that a command names. Large applications have about a dozen.
 const QUEUES_MAX: usize = 30;
-/// The grace period of a worker in an image. The default of images is shorter than the 25 seconds that Sidekiq takes.
-const IMAGE_GRACE_SECONDS: u32 = 30;
 /// The time limit of a scheduler's cron. Its runs overlap, so a task that always hangs leaves one more command running
 /// each minute. With this limit, they stay below the 32 commands that a node runs for all applications together.
 const SCHEDULER_TIMEOUT: &str = "30m";
@@ -297,9 +295,6 @@ fn add_process(background: &BackgroundProgram, name: &str, draft: &mut Draft) {
 
     if background.role == BackgroundRole::Scheduler {
         process.keys.insert("exclusive", true.into());
-    }
-    if image.is_some() && draft.stop.is_none() {
-        process.stop = Some(StopSettings { signal: "TERM".to_owned(), grace_seconds: IMAGE_GRACE_SECONDS });
     }
 
     if let Some(build) = &background.build {

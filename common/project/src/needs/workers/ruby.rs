@@ -43,6 +43,8 @@ pub(super) fn sidekiq(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Opti
     let configuration = ["config/sidekiq.yml", "config/sidekiq.yml.erb"]
         .into_iter()
         .find(|file| survey.source.text(file).is_some_and(|text| text.contains("queues:")));
+    // Sidekiq keeps its timeout of 25 seconds, after which it puts running jobs back into the queue. With a longer
+    // timeout, a shortened grace period would kill it first, and these jobs would be lost.
     let mut worker = worker_with_queues(survey, "bundle exec sidekiq", "--queue", &place);
     if let Some(file) = configuration {
         "bundle exec sidekiq".clone_into(&mut worker.command);
@@ -64,15 +66,28 @@ fn worker_with_queues(survey: &Survey<'_>, command: &str, option: &str, place: &
 }
 
 pub(super) fn solid_queue(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
-    let command =
-        if survey.source.has("bin/jobs") { "bundle exec ruby bin/jobs" } else { "bundle exec rake solid_queue:start" };
+    let command = solid_queue_command(survey);
     let queue = DatabaseQueue {
         adapter: "solid_queue",
         table: "solid_queue_jobs",
-        command,
+        command: &command,
         name_in_server: Some("Solid Queue"),
     };
     queue.find(survey, draft)
+}
+
+/// Solid Queue ends its jobs five seconds after the stop signal, and only Ruby code can change that timeout.
+fn solid_queue_command(survey: &Survey<'_>) -> String {
+    let has_script = survey.source.has("bin/jobs");
+    let has_own_timeout = survey.code.find(pattern!(r"(?i)solid_?queue\.shutdown_timeout *=")).is_some();
+    if has_own_timeout {
+        let command = if has_script { "bundle exec ruby bin/jobs" } else { "bundle exec rake solid_queue:start" };
+        return command.to_owned();
+    }
+
+    let set_timeout = r#"SolidQueue.shutdown_timeout = ENV.fetch("PM_STOP_TIMEOUT", 25).to_i"#;
+    let start = if has_script { r#"load "bin/jobs""# } else { "SolidQueue::Supervisor.start" };
+    format!("bundle exec ruby -r ./config/environment -e '{set_timeout}' -e '{start}'")
 }
 
 pub(super) fn good_job(survey: &Survey<'_>, _: &Variables, draft: &mut Draft) -> Option<Work> {
@@ -117,16 +132,16 @@ pub(super) fn resque(survey: &Survey<'_>, _: &Variables, _: &mut Draft) -> Optio
 }
 
 /// A queue whose jobs wait in the application's database.
-struct DatabaseQueue {
+struct DatabaseQueue<'a> {
     adapter: &'static str,
     /// A table that its migrations create.
     table: &'static str,
-    command: &'static str,
+    command: &'a str,
     /// Its name in `background`, if it can run inside the web server.
     name_in_server: Option<&'static str>,
 }
 
-impl DatabaseQueue {
+impl DatabaseQueue<'_> {
     fn find(&self, survey: &Survey<'_>, draft: &Draft) -> Option<Work> {
         let in_server = background::rails_queue_in_server(survey.source, draft);
         if in_server.is_some_and(|work| Some(work.library.as_str()) == self.name_in_server) {

@@ -131,7 +131,8 @@ const NODE: &[QueuePackage] = &[
 const RUBY: &[QueuePackage] = &[
     worker("Sidekiq", "sidekiq|sidekiq-pro|sidekiq-ent|sidekiq-cron|sidekiq-scheduler", "bundle exec sidekiq",
         r"\bsidekiq(swarm)?\b").planned(ruby::sidekiq),
-    worker("Solid Queue", "solid-queue", "bin/jobs", r"bin/jobs\b|solid_queue:start").planned(ruby::solid_queue),
+    worker("Solid Queue", "solid-queue", "bin/jobs", r"bin/jobs\b|solid_queue:start|SolidQueue::Supervisor")
+        .planned(ruby::solid_queue),
     worker("GoodJob", "good-job", "bundle exec good_job start", r"\bgood_job\b").planned(ruby::good_job),
     worker("Delayed Job", "delayed-job-active-record|delayed-job|delayed-job-mongoid", "bundle exec rake jobs:work",
         r"jobs:work|\bdelayed_job\b").planned(ruby::delayed_job),
