@@ -13,6 +13,7 @@ mod quantities;
 pub mod required;
 pub mod restart;
 pub mod reveal;
+mod secrets;
 pub(crate) mod untouched;
 pub mod versions;
 pub(crate) mod warm;

@@ -26,8 +26,12 @@ pub struct FailRelease {
 }
 
 impl LogCommand for FailRelease {
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = format!("rolled back release {}", self.watch.version);
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let text = if auto_rollback::needs_consent(state, VersionTarget::new(self.application, self.watch.baseline)) {
+            format!("did not roll back release {}, because that needs consent", self.watch.version)
+        } else {
+            format!("rolled back release {}", self.watch.version)
+        };
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -54,6 +58,6 @@ pub fn watch_of(state: &State, id: ApplicationId) -> Option<ReleaseWatch> {
 
     let is_baseline_warm = application.warm.is_some_and(|warm| warm.version == watch.baseline);
     let can_go_back =
-        application.busy_with().is_none() && is_baseline_warm && !auto_rollback::would_reopen(state, current, baseline);
+        application.busy_with().is_none() && is_baseline_warm && !auto_rollback::is_ruled_out(state, current, baseline);
     can_go_back.then_some(watch)
 }

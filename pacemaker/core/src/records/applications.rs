@@ -387,6 +387,8 @@ pub struct Version {
     /// Why the platform rolled the version back, if it did.
     #[serde(rename = "retreat")]
     pub auto_rollback_reason: Option<String>,
+    /// Why the platform would have rolled the version back, if that had not needed a user's consent.
+    pub held_rollback_reason: Option<String>,
     /// The last output of the crash that caused that rollback. Its instances forget it when they are stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_output: Option<String>,

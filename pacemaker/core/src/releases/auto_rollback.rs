@@ -6,17 +6,20 @@
 //!
 //! If the previous version was also restarted, the cause is something else, such as a database that starts later than
 //! its applications after a power cut. `crashes` has these rules.
+//!
+//! A rollback that would bring back a secret or reopen access needs consent. It is held, and only announced.
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::JobKind;
+use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::instances::progress::{Level, has_reached};
 use crate::records::applications::{Application, Version, VersionTarget};
-use crate::records::outcome::{Rejection, stale};
+use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::users::PLATFORM;
-use crate::releases::{crashes, versions};
+use crate::releases::{crashes, secrets, versions};
 use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
@@ -29,7 +32,7 @@ pub fn due_rollback(state: &State, application: &Application, now: Timestamp) ->
 
     let current = application.current_version()?;
     let (previous, window_end) = working_previous(state, application, now)?;
-    if previous.number >= current.number || would_reopen(state, current, previous) {
+    if previous.number >= current.number || is_ruled_out(state, current, previous) {
         return None;
     }
 
@@ -64,13 +67,32 @@ fn working_previous<'a>(
 }
 
 /// True if an earlier release would reopen a type or a TCP port that the current release has closed.
-pub(crate) fn would_reopen(state: &State, current: &Version, earlier: &Version) -> bool {
+fn would_reopen(state: &State, current: &Version, earlier: &Version) -> bool {
     let is_closed = |spec: &InstanceTypeSpec| {
         current.instance_type(&spec.name).is_some_and(|current_spec| {
             !current_spec.is_public() || spec.rules.tcp.iter().any(|port| !current_spec.rules.tcp.contains(port))
         })
     };
     state.follows(ReplayRule::RestrictedRollbacks) && earlier.types().any(|spec| spec.is_public() && is_closed(spec))
+}
+
+/// True if a failure of the current release leads neither to a rollback nor to another announcement.
+pub(crate) fn is_ruled_out(state: &State, current: &Version, earlier: &Version) -> bool {
+    if state.supports(Feature::KeptSecrets) {
+        current.held_rollback_reason.is_some()
+    } else {
+        would_reopen(state, current, earlier)
+    }
+}
+
+/// True if only a user may go back to this release.
+pub(crate) fn needs_consent(state: &State, target: VersionTarget) -> bool {
+    let Some(application) = state.applications.get(&target.application) else { return false };
+    let Some(current) = application.current_version() else { return false };
+    let Some(earlier) = application.versions.get(&target.version) else { return false };
+
+    state.supports(Feature::KeptSecrets)
+        && (would_reopen(state, current, earlier) || secrets::would_revive(state, application, earlier))
 }
 
 /// Gives a version the login and the addresses that the manifest of the crashing version requires.
@@ -122,20 +144,28 @@ pub(crate) fn roll_back(change: &mut Transition<'_>, id: ApplicationId, from: Ve
     Ok(())
 }
 
-/// Makes an earlier version current, because of a fault of the current version.
+/// Makes an earlier version current, because of a fault of the current version, unless that needs consent.
 pub(crate) fn roll_back_automatically(
     change: &mut Transition<'_>,
     from: VersionNumber,
     target: VersionTarget,
     reason: String,
 ) -> Result<(), Rejection> {
+    if needs_consent(change.state, target) {
+        if let Some(version) = change.version(target.application, from) {
+            version.held_rollback_reason = Some(reason);
+        }
+        return Ok(());
+    }
+
     let previous_actor = change.author.replace(PLATFORM.to_owned());
     let started = versions::make_current(change, JobKind::Rollback, target);
     change.author = previous_actor;
-    started?;
+    // To keep the current secrets, a new release may repeat the target.
+    let restored = if let Outcome::Job { version, .. } = started? { version } else { target.version };
 
     if change.state.follows(ReplayRule::RestrictedRollbacks) {
-        keep_restrictions(change, from, target);
+        keep_restrictions(change, from, VersionTarget::new(target.application, restored));
     }
     if let Some(version) = change.version(target.application, from) {
         version.auto_rollback_reason = Some(reason);

@@ -242,6 +242,7 @@ impl Deploy {
             changed_variables: BTreeMap::new(),
             revision: self.revision.clone(),
             auto_rollback_reason: None,
+            held_rollback_reason: None,
             overrides: application.overrides().clone(),
             workspace_secrets: policy::secrets_from_workspace(change.state, &application, &self.spec),
             untouched: BTreeSet::new(),

@@ -113,6 +113,7 @@ fn copy_version(change: &Transition<'_>, application: &Application, version: &Ve
         untouched: BTreeSet::new(),
         adopted: BTreeMap::new(),
         stable_types: BTreeSet::new(),
+        held_rollback_reason: None,
         crash_output: None,
         is_untried: change.state.follows(ReplayRule::AutomaticRollbacks),
         ..version.clone()

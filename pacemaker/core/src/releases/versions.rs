@@ -18,6 +18,7 @@ use crate::lookups::releases;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::releases::quantities::with_scaled_quantities;
+use crate::releases::{restart, secrets};
 use crate::replay::ReplayRule;
 use crate::state::State;
 use crate::transition::Transition;
@@ -229,11 +230,17 @@ pub(super) fn make_current(
     // A rollback restores code that ran before, so it runs no release commands.
     let steps =
         if kind == JobKind::Rollback { switching_steps() } else { with_release_commands(version, &switching_steps()) };
+    if let Some(release) = secrets::with_current_secrets(change.state, application, &scaled) {
+        let steps = with_services(&release, change.state.protocol, &steps);
+        return restart::redeploy(change, target.application, &release, kind, &steps);
+    }
+
     let steps = with_services(version, change.state.protocol, &steps);
     let is_update = kind == JobKind::Promote && is_promoted_as_update(change.state, application, version);
 
     if let Some(version) = change.version(target.application, target.version) {
         version.auto_rollback_reason = None;
+        version.held_rollback_reason = None;
         version.crash_output = None;
         version.quantities = scaled.quantities;
     }

@@ -1,4 +1,4 @@
-//! The risks of going back to an earlier release: its secrets return, and its code meets newer data.
+//! The risks of going back to an earlier release: its secrets may return, and its code meets newer data.
 
 use common::api::comparison::{Difference, Risk};
 use common::error_line::error_line;
@@ -52,10 +52,39 @@ pub(super) fn migrated_data(change: &ReleaseChange<'_>) -> Option<Effect> {
     Some(Effect::note(text, Some(Risk::LosesData)))
 }
 
+/// The last release that was rolled back automatically, until a user makes a newer release current.
+pub(crate) fn rolled_back_release(application: &Application) -> Option<&Version> {
+    application
+        .versions
+        .values()
+        .rfind(|version| version.auto_rollback_reason.is_some() && is_rolled_back_from(application, version))
+}
+
+/// True if the current release has code from before `version`.
+fn is_rolled_back_from(application: &Application, version: &Version) -> bool {
+    let Some(current) = application.current_version() else { return true };
+
+    // A rollback that keeps replaced secrets creates a release.
+    let is_created_by_rollback = current.repeats.is_some() && current.deployed_by.as_deref() == Some(PLATFORM);
+    current.number < version.number || (is_created_by_rollback && application.previous == Some(version.number))
+}
+
+/// The current release and what to do about it, if it fails but its automatic rollback needs consent.
+pub(crate) fn held_rollback<'a>(state: &State, application: &'a Application) -> Option<(&'a Version, String)> {
+    let current = application.current_version()?;
+    let reason = current.held_rollback_reason.as_ref()?;
+    let argument = state.application_argument(application.id);
+    let text = format!(
+        "{reason}. A rollback would bring back an earlier secret or open access, so it needs your consent: \
+         `pm rollback {argument}` shows the warning, and asks"
+    );
+    Some((current, text))
+}
+
 /// The reason why the platform has rolled a release back, and the secrets that this has revived.
 pub(crate) fn describe_auto_rollback(state: &State, application: &Application, version: &Version) -> Option<String> {
     let reason = version.auto_rollback_reason.as_ref()?;
-    let restored = application.current_version().filter(|current| current.number < version.number);
+    let restored = application.current_version().filter(|_| is_rolled_back_from(application, version));
     let keys = restored.map_or_else(Vec::new, |restored| revived_keys(application, version, restored));
     if keys.is_empty() {
         return Some(reason.clone());

@@ -24,7 +24,7 @@ use crate::data::backups::cluster::problem_of_cluster_backups;
 use crate::data::backups::failing::{describe_failing_backup, failing_backups};
 use crate::data::backups::proofs::missing_scheduled_proof;
 use crate::data::standbys::files::explain::file_standby_problem;
-use crate::definition::rollbacks::describe_auto_rollback;
+use crate::definition::rollbacks::{describe_auto_rollback, held_rollback, rolled_back_release};
 use crate::health::condition;
 use crate::instances::explain::overload_advice;
 use crate::network::address_records::problem_of_address_records;
@@ -77,6 +77,7 @@ pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {
         alerts.extend(failed_fetch(state, application));
         alerts.extend(held_alert(state, application));
         alerts.extend(unreadable_repository(state, application, now));
+        alerts.extend(unconfirmed_rollback(state, application));
         alerts.extend(failed_canary(state, application));
         alerts.extend(failing_archives(state, application));
         alerts.extend(unproven_recovery(state, application, now));
@@ -177,18 +178,21 @@ fn rolled_back(state: &State, job: &Job) -> Option<Alert> {
 
     let application = state.applications().get(&job.application)?;
     let current = job.version_number;
-    let (version, reason) = application
-        .versions
-        .values()
-        .rev()
-        .take_while(|version| version.number > current)
-        .find_map(|version| Some((version, describe_auto_rollback(state, application, version)?)))?;
+    let version = rolled_back_release(application)?;
+    let reason = describe_auto_rollback(state, application, version)?;
 
     let argument = state.application_argument(application.id);
     let text = format!("{reason}\nVersion {current} is current again. `pm why {argument}` shows the details.");
     let summary = format!("release {} was rolled back automatically", version.number);
     let alert = alert::alert(state, application.id, "rollback", &summary, &text)?;
     Some(alert.with_output(version.crash_output.as_deref().unwrap_or_default()).at(job.finished?))
+}
+
+/// A failing release that stays current, because its rollback needs consent.
+fn unconfirmed_rollback(state: &State, application: &Application) -> Option<Alert> {
+    let (version, text) = held_rollback(state, application)?;
+    let summary = format!("release {} fails, and was not rolled back", version.number);
+    alert::alert(state, application.id, "held-rollback", &summary, &text)
 }
 
 /// A release that lost its weight because it was worse than the current release.

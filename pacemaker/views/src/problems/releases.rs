@@ -8,7 +8,7 @@ use common::job::{Job, JobKind, JobState};
 use pacemaker_core::State;
 
 use super::Subject;
-use crate::definition::rollbacks::explain_auto_rollback;
+use crate::definition::rollbacks::{explain_auto_rollback, held_rollback, rolled_back_release};
 use crate::jobs::explain::describe_kind;
 
 /// The newest job of each application that changes its current release.
@@ -24,7 +24,11 @@ pub(super) fn last_deployments(state: &State) -> BTreeMap<ApplicationId, &Job> {
 
 pub(super) fn problems(subject: Subject<'_>, last_deployment: Option<&Job>) -> Vec<ApplicationProblem> {
     let failure = last_deployment.and_then(|job| failed_deployment(subject, job));
-    failure.into_iter().chain(automatic_rollback(subject, last_deployment)).collect()
+    failure
+        .into_iter()
+        .chain(automatic_rollback(subject, last_deployment))
+        .chain(unconfirmed_rollback(subject))
+        .collect()
 }
 
 fn failed_deployment(subject: Subject<'_>, job: &Job) -> Option<ApplicationProblem> {
@@ -57,19 +61,25 @@ fn failed_deployment(subject: Subject<'_>, job: &Job) -> Option<ApplicationProbl
 /// The last release that was rolled back automatically, until a newer release is current.
 fn automatic_rollback(subject: Subject<'_>, last_deployment: Option<&Job>) -> Option<ApplicationProblem> {
     let Subject { state, application, .. } = subject;
-    let (number, reason) = application
-        .versions
-        .values()
-        .rev()
-        .take_while(|version| application.current.is_none_or(|current| version.number > current))
-        .find_map(|version| Some((version.number, explain_auto_rollback(state, application, version)?)))?;
+    let version = rolled_back_release(application)?;
+    let reason = explain_auto_rollback(state, application, version)?;
 
     let rollback = last_deployment.filter(|job| job.kind == JobKind::Rollback);
-    let summary = format!("release {number} was rolled back automatically");
+    let summary = format!("release {} was rolled back automatically", version.number);
     Some(ApplicationProblem {
         detail: reason,
         at: rollback.map(|job| job.created),
         remedies: subject.remedies(rollback.map(|job| RemedyAction::ShowJob { job: job.id })),
+        ..subject.problem(ProblemKind::AutomaticRollback, ProblemSeverity::Incident, summary)
+    })
+}
+
+/// A failing release that stays current, because its rollback needs consent.
+fn unconfirmed_rollback(subject: Subject<'_>) -> Option<ApplicationProblem> {
+    let (version, detail) = held_rollback(subject.state, subject.application)?;
+    let summary = format!("release {} has failed, and was not rolled back", version.number);
+    Some(ApplicationProblem {
+        detail,
         ..subject.problem(ProblemKind::AutomaticRollback, ProblemSeverity::Incident, summary)
     })
 }

@@ -1,16 +1,18 @@
 //! A deployment stores its release and the new parts of its definition together, or nothing.
 
 use common::api::applications::SuggestedService;
-use common::api::comparison::{Difference, Part, Risk};
+use common::api::comparison::{Difference, Part};
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{POSTGRES, server};
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{Command, FailRelease, RejectionCode};
+use pacemaker_core::command::{ChangeSettings, Command, FailRelease, RejectionCode};
 use pacemaker_core::records::settings::Value;
-use pacemaker_views::applications::view::{application_views, job_view};
+use pacemaker_core::releases::change::SettingChanges;
+use pacemaker_views::applications::view::job_view;
 use pacemaker_views::definition::baseline;
 use pacemaker_views::deployment::DeploymentRequest;
 use pacemaker_views::deployment::images::define_with_images;
+use pacemaker_views::notifications::alerts::alerts;
 
 use super::generators::sealed;
 use super::{
@@ -226,27 +228,48 @@ fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
     assert!(rehearsal.comparison.iter().any(|effect| effect.part == Part::Code));
 }
 
-#[test]
-fn automatic_rollback_names_the_secret_that_it_revives() {
+/// Replaces the secret `API_KEY`, together with the `others`, in a release whose requests then fail.
+fn fail_after_replacing_a_secret(others: &[&str]) -> World {
     let mut world = world_with(&manifest("", "", ""));
     set(&mut world, "API_KEY", Some(Value::Secret(sealed(1))));
-    let replace = requests::by_user(&world, requests::env(DEFAULT, "API_KEY", Some(Value::Secret(sealed(2)))));
+
+    let mut changes = SettingChanges::from([("API_KEY".parse().unwrap(), Some(Value::Secret(sealed(2))))]);
+    changes.extend(others.iter().map(|name| (name.parse().unwrap(), Some(plain("1")))));
+    let change = ChangeSettings { workspace: stub(DEFAULT), application: hello(), changes: vec![(None, changes)] };
+    let replace = requests::by_user(&world, Command::ChangeSettings(change));
     let job = begin(&mut world, &replace, Behaviour::Good);
     finish(&mut world, job);
+
     let id = application(&world, DEFAULT).id;
     let watch = application(&world, DEFAULT).watch;
     let failed = FailRelease { application: id, watch: watch.unwrap(), reason: "its requests fail".to_owned() };
-
     world.apply(&Command::FailRelease(failed)).unwrap();
+    world
+}
+
+fn has_alert(world: &World, text: &str) -> bool {
+    alerts(&world.state, world.now).iter().any(|alert| format!("{alert:?}").contains(text))
+}
+
+#[test]
+fn automatic_rollback_keeps_the_new_value_of_a_secret() {
+    let mut world = fail_after_replacing_a_secret(&["BROKEN"]);
 
     let job = application(&world, DEFAULT).job.unwrap();
     finish(&mut world, job);
 
+    assert_eq!(variables(&world), "API_KEY");
+    assert_eq!(definition(&world, DEFAULT).variables["API_KEY"], Value::Secret(sealed(2)));
     let story = job_view(&world.state, job, RouterPorts::plain(80)).unwrap().story;
-    let revived = story.comparison.iter().find(|effect| effect.risk == Some(Risk::RevivesSecret));
-    assert_eq!(revived.map(|effect| &*effect.name), Some("API_KEY"));
+    assert!(!story.comparison.iter().any(Difference::needs_consent), "{story:#?}");
+    assert!(has_alert(&world, "release 3 was rolled back automatically"));
+}
 
-    let view = application_views(&world.state, RouterPorts::plain(80)).remove(0);
-    let reason = view.versions[0].auto_rollback_reason.clone().unwrap();
-    assert!(reason.contains("earlier values again: `API_KEY`"), "{reason}");
+#[test]
+fn automatic_rollback_of_only_a_secret_is_announced_instead() {
+    let world = fail_after_replacing_a_secret(&[]);
+
+    assert_eq!(application(&world, DEFAULT).job, None);
+    assert_eq!(definition(&world, DEFAULT).variables["API_KEY"], Value::Secret(sealed(2)));
+    assert!(has_alert(&world, "`pm rollback hello`"));
 }
