@@ -342,7 +342,11 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         if declared.is_compared {
             let dry_run = from_fn_with_state(Arc::clone(api), comparison::dry_run);
             add(dry_run_path(declared.path), handler.clone().layer(dry_run));
-            handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::check_confirmed));
+            handler = if comparison::consent::is_deployment(declared.path) {
+                handler.layer(axum::middleware::from_fn(comparison::consent::pass_to_deployment))
+            } else {
+                handler.layer(from_fn_with_state(Arc::clone(api), comparison::consent::check_request))
+            };
             handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
 

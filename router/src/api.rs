@@ -69,6 +69,7 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
         title: "A valid bearer token is needed.".to_owned(),
         detail: "to query a router, send `Authorization: Bearer <token>`".to_owned(),
         faults: Vec::new(),
+        dry_run: None,
     };
     let headers = [(header::CONTENT_TYPE, PROBLEM_CONTENT_TYPE)];
     (status, headers, Json(problem)).into_response()

@@ -139,7 +139,7 @@ impl Connection {
         })
     }
 
-    /// The same connection without progress.
+    /// The same connection for an application that `pm` itself has made up: without progress, and without questions.
     pub(crate) fn silent(&self) -> Self {
         let progress = Progress::new(Output::new(Format::Json));
         Self {
@@ -148,7 +148,7 @@ impl Connection {
             workspace: self.workspace.clone(),
             output: self.output,
             progress,
-            review: review::Review { asks: false, ..self.review.clone() },
+            review: review::Review { asks: false, agrees: true, ..self.review.clone() },
             confirms: self.confirms.clone(),
         }
     }
@@ -228,12 +228,9 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<A::Value> {
-        let confirms = self.confirm(endpoint, names.clone(), body, action).await?;
+        let consent = self.confirm(endpoint, names.clone(), body, action).await?;
         let key = idempotency_key()?;
-        let response = match &confirms {
-            Some(comparison) => self.client.change_as_confirmed(endpoint, names, body, &key, comparison).await,
-            None => self.client.change(endpoint, names, body, Some(&key)).await,
-        };
+        let response = self.client.change_with_consent(endpoint, names, body, &key, &consent).await;
         response.map_err(self.failed(action))
     }
 

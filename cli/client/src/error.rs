@@ -12,6 +12,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use common::api::ProblemCode;
+use common::api::comparison::{Difference, describe_warnings};
 use common::api::stories::{JobStory, NextStep};
 use common::id::JobId;
 use common::job::JobFailure;
@@ -273,6 +274,9 @@ impl CommandError {
         let Some(problem) = error.problem() else {
             return Self::new(code::FAILED, action, error_chain(error));
         };
+        if let Some(dry_run) = &problem.dry_run {
+            return Self::needs_consent(action, &dry_run.comparison);
+        }
         let mut result = Self::new(&problem.code, action, problem.message());
         result.faults.clone_from(&problem.faults);
         result.next = if problem.code == ProblemCode::LoginRefused {
@@ -288,6 +292,26 @@ impl CommandError {
             None
         };
         result
+    }
+
+    /// The cluster's refusal of a change whose warnings the user has not agreed to.
+    fn needs_consent(action: impl Into<String>, comparison: &[Difference]) -> Self {
+        let reason = format!("it needs your consent: {}", describe_warnings(comparison));
+        let next = if comparison.iter().any(Difference::is_question_about_files) {
+            "decide about the files as the warning says, and try again"
+        } else {
+            "nothing was changed; to agree, run the command again with --yes"
+        };
+
+        let mut error = Self::new(ProblemCode::ConsentRequired.as_str(), action, reason).next(next);
+        error.story.comparison = comparison.to_vec();
+        error
+    }
+
+    /// Replaces the advice to add `--yes`, for a change that the user did not start with a verb that has this flag.
+    #[must_use]
+    pub fn consent_with(self, command: &str) -> Self {
+        if self.code == ProblemCode::ConsentRequired { self.next(format!("to agree, run `{command}`")) } else { self }
     }
 
     /// The error as text, for people.

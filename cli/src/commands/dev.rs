@@ -222,7 +222,7 @@ async fn first_deployment(arguments: &DevArguments, connection: &Connection, rou
 
     let deployment = Deployment::of_directory(directory.clone());
     let deploy_and_probe = async {
-        let deployed = deployment.deploy(connection).await?;
+        let deployed = deployment.deploy(connection).await.map_err(|error| error.consent_with("pm deploy --yes"))?;
         // Workers have no URL. Anything else gets one request, as from a browser.
         let status = match deployed.urls.first() {
             Some(url) => Some(probe::get_status(router, url).await.map_err(|error| {

@@ -5,9 +5,8 @@
 use std::io;
 
 use bytes::Bytes;
-use common::api::comparison::{CONFIRMS_HEADER, DryRun, dry_run_path};
+use common::api::comparison::{CONFIRMS_HEADER, Consent, DryRun, dry_run_path};
 use common::api::{Endpoint, Form, IDEMPOTENCY_KEY, Json, Names, NoQuery, Watch, WatchQuery};
-use common::digest::Digest;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use reqwest::{Body, Response};
@@ -103,24 +102,25 @@ impl Client {
         A::read(endpoint.action, response).await
     }
 
-    /// Like [`Self::change`], for a user who has seen the comparison with the ID `confirms`.
+    /// Like [`Self::change`], with the consent of the user to its warnings.
     ///
     /// # Errors
-    /// See [`Error`]. The change is refused if it now has other effects.
-    pub async fn change_as_confirmed<P, B, A>(
+    /// See [`Error`]. The change is refused if the consent does not cover its effects.
+    pub async fn change_with_consent<P, B, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
         body: &B::Value,
         key: &str,
-        confirms: &Digest,
+        consent: &Consent,
     ) -> Result<A::Value, Error>
     where
         P: Names + Send,
         B: Form<Value: Serialize + Sync>,
         A: ResponseForm,
     {
-        let headers = [(IDEMPOTENCY_KEY, key), (CONFIRMS_HEADER, confirms.as_str())];
+        let mut headers = vec![(IDEMPOTENCY_KEY, key)];
+        headers.extend(consent.header().map(|value| (CONFIRMS_HEADER, value)));
         let response = self.transport.change_with_headers(endpoint, &endpoint.path_to(&names), body, &headers).await?;
         A::read(endpoint.action, response).await
     }

@@ -54,6 +54,7 @@ mod tests {
                 title: String::new(),
                 detail: String::new(),
                 faults: Vec::new(),
+                dry_run: None,
             }),
         })
     }

@@ -11,8 +11,50 @@ use crate::digest::Digest;
 use crate::id::{ApplicationName, WorkspaceStub};
 use crate::plan::PlanItem;
 
-/// `PM-Confirms`: the ID of the comparison that the user has seen. The change is refused if it now has other effects.
+/// `PM-Confirms`: the [`Consent`] of a request. Without it, a change with a warning is refused.
 pub const CONFIRMS_HEADER: &str = "pm-confirms";
+
+/// The value of `PM-Confirms` that agrees to any warning.
+const ANY_WARNING: &str = "yes";
+
+/// The warnings that the sender of a request has agreed to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Consent {
+    /// The sender has agreed to nothing.
+    #[default]
+    Missing,
+    /// The sender agrees to whatever the comparison has, except for a question about written files.
+    AnyWarning,
+    /// The sender has seen the comparison with this ID. The change is refused if it now has other effects.
+    Comparison(Digest),
+}
+
+impl Consent {
+    /// Reads the value of `PM-Confirms`. None if it is not valid.
+    pub fn from_header(value: &str) -> Option<Self> {
+        if value == ANY_WARNING {
+            return Some(Self::AnyWarning);
+        }
+        Digest::try_from(value.to_owned()).ok().map(Self::Comparison)
+    }
+
+    /// The value of `PM-Confirms`.
+    pub fn header(&self) -> Option<&str> {
+        match self {
+            Self::Missing => None,
+            Self::AnyWarning => Some(ANY_WARNING),
+            Self::Comparison(id) => Some(id.as_str()),
+        }
+    }
+
+    /// The ID of the comparison that the sender has seen.
+    pub const fn comparison(&self) -> Option<&Digest> {
+        match self {
+            Self::Comparison(id) => Some(id),
+            Self::Missing | Self::AnyWarning => None,
+        }
+    }
+}
 
 /// The path of the dry run of a change. It is a separate path, so that a header or a query that gets lost cannot
 /// make the change.
@@ -44,6 +86,13 @@ pub fn comparison_id(comparison: &[Difference]) -> Digest {
         Some(json!(effect))
     });
     Digest::of(effects.collect::<Value>().to_string().as_bytes())
+}
+
+/// The effects that need consent, in one line.
+pub fn describe_warnings(comparison: &[Difference]) -> String {
+    let warnings: Vec<&str> =
+        comparison.iter().filter(|effect| effect.needs_consent()).map(|effect| effect.text.as_str()).collect();
+    warnings.join("; ")
 }
 
 /// One effect of a change. It never contains the value of a variable.
@@ -135,7 +184,7 @@ pub enum Risk {
 }
 
 impl Difference {
-    /// True if a user at a terminal should agree first.
+    /// True if the cluster refuses the change without consent.
     pub fn needs_consent(&self) -> bool {
         self.risk.is_some_and(|risk| risk != Risk::RequestsWait)
     }

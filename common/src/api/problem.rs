@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::api::comparison::DryRun;
+
 /// The media type of error responses.
 pub const PROBLEM_CONTENT_TYPE: &str = "application/problem+json";
 
@@ -21,12 +23,22 @@ pub struct Problem {
     /// The errors in a manifest, each with its position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<crate::manifest::Fault>,
+    /// With the code `consent_required`: the comparison of the refused change, and its ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dry_run: Option<Box<DryRun>>,
 }
 
 impl Problem {
     /// A problem that is not about the faults of a manifest.
     pub fn new(status: u16, code: &str, title: &str, detail: impl Into<String>) -> Self {
-        Self { status, code: code.to_owned(), title: title.to_owned(), detail: detail.into(), faults: Vec::new() }
+        Self {
+            status,
+            code: code.to_owned(),
+            title: title.to_owned(),
+            detail: detail.into(),
+            faults: Vec::new(),
+            dry_run: None,
+        }
     }
 
     /// The text to show to a user: the detail, or the title if there is none.
@@ -64,6 +76,8 @@ codes! {
     Busy = "busy",
     /// The request confirms a comparison that is out of date.
     ComparisonStale = "comparison_stale",
+    /// The change has a warning, and the request does not confirm it.
+    ConsentRequired = "consent_required",
     /// There is no such cron.
     CronNotFound = "cron_not_found",
     /// There is no such run of a cron.

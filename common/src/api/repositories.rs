@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Endpoint, Json, NoQuery, Octets, Text};
+use super::comparison::CONFIRMS_HEADER;
+use super::{Access, Endpoint, Json, NoQuery, Octets, RequestHeader, Text};
 use crate::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use crate::repository::{FetchError, Fetched, Keys, ProjectFolder};
 use crate::rights::UserRole;
@@ -46,6 +47,7 @@ pub const FETCH: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::post(
     "fetch the repository",
     "Fetch the newest commit of the application's repository, and deploy it",
 )
+.headers(&[RequestHeader { name: CONFIRMS_HEADER, is_required: false }])
 .success_status(202)
 .role(UserRole::Developer);
 

@@ -71,7 +71,9 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 
     // A path is dropped by mistake and kept again. Neither the stored file nor the newer one is lost.
     let plain = disposable_notes_app()?;
-    let dropped = dev.pm(&["deploy", plain.argument()?]).await?.success()?;
+    let refused = dev.pm(&["deploy", plain.argument()?]).await?.failure()?.stderr;
+    assert!(refused.contains("again with --yes"), "{refused}");
+    let dropped = dev.pm(&["deploy", plain.argument()?, "--yes"]).await?.success()?;
     assert!(dropped.stderr.contains("no longer keeps `db.sqlite3`"), "{}", dropped.stderr);
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
     dev.pm(&["keep", "notes", "db.sqlite3"]).await?.success()?;

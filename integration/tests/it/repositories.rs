@@ -464,7 +464,7 @@ mod gate {
         assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
         eventually("the preview asks for a login", || async { (read("/").await.ok()?.0 == 401).then_some(()) }).await?;
 
-        dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"]).await?.success()?;
+        dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off", "--yes"]).await?.success()?;
         eventually("the idea can be looked at", || async {
             (read("/").await.ok()? == (200, "an idea".to_owned())).then_some(())
         })

@@ -145,9 +145,9 @@ async fn recognized_uploads_overlap_and_can_be_exempted_from_a_password() -> Res
     ensure!(printed.contains("use the files at once"), "{printed}");
     for (change, status) in [
         ("password wiki customer <<< four green words", 401),
-        ("open wiki /images", 200),
+        ("open wiki /images --yes", 200),
         ("block wiki 127.0.0.1", 403),
-        ("block wiki 127.0.0.1 --remove", 200),
+        ("block wiki 127.0.0.1 --remove --yes", 200),
         ("open wiki /images --remove", 401),
     ] {
         pm_line(&dev, &format!("route access {change}")).await?;

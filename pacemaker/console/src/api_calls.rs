@@ -14,7 +14,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use common::api::ApplicationView;
 use common::api::applications::RESTART;
-use common::api::comparison::{Difference, DryRun, comparison_id, dry_run_path};
+use common::api::comparison::{CONFIRMS_HEADER, Difference, DryRun, comparison_id, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
     Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, ProblemCode, STALE, Text, Watch, WatchQuery,
@@ -86,12 +86,12 @@ common::debug_fields!(Visitor);
 
 /// An error of the API or of the console itself, and the comparison of a change that waits for a confirmation.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal(pub(crate) Problem, pub(crate) Option<Box<[Difference]>>);
+pub(crate) struct Refusal(pub(crate) Problem);
 
 impl Refusal {
     /// An error of the console itself.
     pub(crate) fn new(status: StatusCode, title: &str, detail: impl Into<String>) -> Self {
-        Self(Problem::new(status.as_u16(), "console", title, detail), None)
+        Self(Problem::new(status.as_u16(), "console", title, detail))
     }
 
     /// The refusal of a value that the visitor entered.
@@ -101,8 +101,8 @@ impl Refusal {
 
     /// The refusal of a change until the visitor has seen its effects.
     pub(crate) fn unconfirmed(comparison: Vec<Difference>) -> Self {
-        let Self(problem, _) = Self::new(StatusCode::CONFLICT, "Nothing was changed.", "This needs a confirmation.");
-        Self(problem, Some(comparison.into()))
+        let Self(problem) = Self::new(StatusCode::CONFLICT, "Nothing was changed.", "This needs a confirmation.");
+        Self(Problem { dry_run: Some(Box::new(DryRun { comparison, ..DryRun::default() })), ..problem })
     }
 
     /// The error for an address that does not exist.
@@ -273,8 +273,8 @@ impl Visitor {
         timeout(OPTIONAL_TIMEOUT, request).await.ok()?.ok()
     }
 
-    /// Sends a change. All forms come through here, so none can skip the cluster's comparison: a change with a warning
-    /// is only made if the visitor has confirmed exactly these effects.
+    /// Sends a change. All forms come through here, so each shows the warnings of its change, and tells the cluster
+    /// which comparison the visitor has confirmed.
     pub(crate) async fn change<P, B, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
@@ -286,16 +286,21 @@ impl Visitor {
         B: Form<Value: Serialize>,
         A: ReadableResponse,
     {
-        if endpoint.is_compared {
-            self.require_consent(self.json_request(endpoint, &names, body)?).await?;
-        }
+        let confirms = if endpoint.is_compared {
+            self.require_consent(self.json_request(endpoint, &names, body)?).await?
+        } else {
+            None
+        };
 
         let deadline = Instant::now() + RETURN_POINT_TIMEOUT;
         loop {
-            let request = self.json_request(endpoint, &names, body)?;
+            let mut request = self.json_request(endpoint, &names, body)?;
+            if let Some(id) = &confirms {
+                request.headers_mut().insert(CONFIRMS_HEADER, id.clone());
+            }
             match self.fetch(request).await {
                 // The API has already waited a moment for the backups.
-                Err(Refusal(problem, _))
+                Err(Refusal(problem))
                     if problem.code == ProblemCode::ReturnPointPending && Instant::now() < deadline => {}
                 outcome => {
                     let (_, response_body) = outcome?;
@@ -312,21 +317,26 @@ impl Visitor {
         if view.current.is_none() || view.job.is_some() {
             return Ok(());
         }
-        self.require_consent(self.json_request(&RESTART, &view.id, &())?).await
+        self.require_consent(self.json_request(&RESTART, &view.id, &())?).await.map(drop)
     }
 
-    /// Asks what a request would do, and refuses if the visitor has yet to confirm that.
-    async fn require_consent(&self, mut request: Request) -> PageResult<()> {
+    /// Asks what a request would do, and refuses if the visitor has yet to confirm that. Returns the value of
+    /// `PM-Confirms` if the visitor has confirmed a warning.
+    async fn require_consent(&self, mut request: Request) -> PageResult<Option<HeaderValue>> {
         let uri = dry_run_path(request.uri().path()).parse::<http::Uri>();
         *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
         let (_, body) = self.fetch(request).await?;
         let comparison = read::<Json<DryRun>>(&body)?.comparison;
 
-        let needs_review = self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
+        let has_warning = comparison.iter().any(Difference::needs_consent);
+        let needs_review = self.consent.review.is_some() || has_warning;
         if needs_review && comparison_id(&comparison).as_str() != self.consent.confirms {
             return Err(Refusal::unconfirmed(comparison));
         }
-        Ok(())
+        if !has_warning {
+            return Ok(None);
+        }
+        HeaderValue::from_str(&self.consent.confirms).map(Some).map_err(|error| internal_error(&error))
     }
 
     fn json_request<P: Names, B, A>(
@@ -464,7 +474,7 @@ impl Visitor {
 
 /// The error in a response without a success status.
 fn refusal(body: &[u8]) -> Refusal {
-    serde_json::from_slice(body).map_or_else(|error| internal_error(&error), |problem| Refusal(problem, None))
+    serde_json::from_slice(body).map_or_else(|error| internal_error(&error), Refusal)
 }
 
 fn read<A: ReadableResponse>(body: &[u8]) -> PageResult<A::Value> {

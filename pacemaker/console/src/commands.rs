@@ -151,11 +151,11 @@ pub(crate) struct CommandFailure {
 }
 
 impl From<Refusal> for CommandFailure {
-    fn from(Refusal(problem, comparison): Refusal) -> Self {
+    fn from(Refusal(problem): Refusal) -> Self {
         Self {
             why: problem.detail,
             faults: problem.faults,
-            comparison: comparison.unwrap_or_default().into(),
+            comparison: problem.dry_run.map(|dry_run| dry_run.comparison).unwrap_or_default(),
             ..Self::default()
         }
     }

@@ -211,7 +211,8 @@ impl Repositories {
 
         let url = request.url.clone();
         let commit_flag = due.wanted.commit.as_ref().map(|hash| format!("--commit={hash}"));
-        let flags = [commit_flag, rehearse_flag].into_iter().flatten();
+        let consent_flag = due.wanted.has_consent.then(|| "--yes".to_owned());
+        let flags = [commit_flag, rehearse_flag, consent_flag].into_iter().flatten();
         let request = serde_json::to_string(&request).map_err(|error| RetryReason::Lost(error.to_string()))?;
 
         let token = self.issue_token(&workspace, &application).await?;

@@ -3,16 +3,17 @@
 //! In a dry run, the same handler reads and changes a copy of the state. So it cannot differ from the real request.
 //! A real change is first rehearsed on a copy too, so that its job can be stored with its comparison.
 
+pub(super) mod consent;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::to_bytes;
-use axum::extract::{self, FromRequest as _, Request};
+use axum::extract::{self, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use common::api::ProblemCode;
-use common::api::comparison::{CONFIRMS_HEADER, Difference, DryRun, comparison_id};
+use common::api::comparison::{Difference, DryRun, comparison_id};
 use common::api::stories::JobStory;
 use common::digest::Digest;
 use common::id::ApplicationId;
@@ -24,7 +25,6 @@ use serde_json::{Value, json};
 
 use super::Api;
 use super::error::{ApiResult, Failure};
-use super::extract::Raw;
 
 tokio::task_local! {
     /// The applications that the request has changed, as they were before.
@@ -87,7 +87,7 @@ impl Api {
     }
 
     /// Proposes a command that begins a job, with its story. Nothing is proposed if the command would be refused, or if
-    /// the comparison differs from the one that the request `confirms`.
+    /// the consent of the request does not cover its comparison.
     pub(super) async fn propose_job(
         &self,
         command: Command,
@@ -101,9 +101,7 @@ impl Api {
 
         let mut rehearsal = self.rehearse(&command).await?;
         rehearsal.comparison.extend(current_question());
-        if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
-            return Err(stale_comparison());
-        }
+        consent::check_deployment(&rehearsal.comparison, confirms)?;
 
         story.comparison = rehearsal.of_job.unwrap_or_default();
         self.send(command.with_story(story)).await
@@ -153,41 +151,6 @@ async fn compare_on_copy(api: &Api, request: Request, next: Next) -> ((Response,
     let copy = RefCell::new(api.replica.copy().state);
     let handled = async { (compare(api, request, next).await, DRY_RUN_STORY.with(RefCell::take)) };
     DRY_RUN_STATE.scope(copy, DRY_RUN_STORY.scope(RefCell::default(), handled)).await
-}
-
-/// Refuses a request whose header confirms other effects than it would have now.
-pub(super) async fn check_confirmed(
-    extract::State(api): extract::State<Arc<Api>>,
-    request: Request,
-    next: Next,
-) -> ApiResult<Response> {
-    let Some(confirmed) = request.headers().get(CONFIRMS_HEADER).cloned() else {
-        return Ok(next.run(request).await);
-    };
-    let (parts, body) = request.into_parts();
-    let Raw(bytes) = Raw::from_request(Request::from_parts(parts.clone(), body), &()).await?;
-
-    api.catch_up().await;
-    let copy = Request::from_parts(parts.clone(), bytes.clone().into());
-    let ((response, comparison), _) = compare_on_copy(&api, copy, next.clone()).await;
-    let Some(comparison) = comparison else {
-        return Ok(response);
-    };
-
-    // A request that is repeated after a lost response has no effects, and must get its first response.
-    if !comparison.is_empty() && confirmed.as_bytes() != comparison_id(&comparison).as_str().as_bytes() {
-        return Err(stale_comparison());
-    }
-    Ok(next.run(Request::from_parts(parts, bytes.into())).await)
-}
-
-fn stale_comparison() -> Failure {
-    Failure::conflict(
-        ProblemCode::ComparisonStale.as_str(),
-        "The comparison is out of date.",
-        "The application has changed since the comparison that this request confirms, so the request was not \
-         carried out. Look at the new comparison, and try again.",
-    )
 }
 
 /// The comparison of a real request, as an extension of its response.

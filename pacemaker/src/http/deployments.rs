@@ -30,7 +30,7 @@ use pacemaker_views::nodes::offers;
 use pacemaker_views::releases::source::{self, DeployedSource};
 
 use self::request::Submission;
-use super::comparison::{is_dry_run, is_try_out};
+use super::comparison::{consent, is_dry_run, is_try_out};
 use crate::duties::images::look_up;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
@@ -112,7 +112,7 @@ fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedS
 /// Checks a deployment, derives its command from the state, and proposes it.
 async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission: Submission) -> ApiResult<JobStarted> {
     let mut plan = std::mem::take(&mut submission.plan);
-    let confirms = submission.confirms.take();
+    let confirms = submission.confirms.take().or_else(consent::confirmed_comparison);
     let request = submission.complete(api).await?;
     let workspace = &request.workspace;
     let name = &request.checked.spec.application;

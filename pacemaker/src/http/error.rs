@@ -1,6 +1,7 @@
 //! Errors as problem documents with stable codes.
 
 use axum::response::{IntoResponse, Response};
+use common::api::comparison::DryRun;
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::id::ApplicationId;
 use common::manifest::Fault;
@@ -50,6 +51,12 @@ impl Failure {
     /// Adds a sentence about what to do next.
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
         self.problem.detail.extend([" ", advice]);
+        self
+    }
+
+    /// Adds the effects that the refused change would have had.
+    pub(crate) fn with_dry_run(mut self, dry_run: DryRun) -> Self {
+        self.problem.dry_run = Some(Box::new(dry_run));
         self
     }
 

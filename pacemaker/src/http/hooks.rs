@@ -73,7 +73,8 @@ pub(super) async fn receive(
 
     let Decision { status, message, fetch } = decide(&repository, event);
     if let Some(FetchTarget { pull_request, branch, is_closed }) = fetch {
-        let command = WantFetch { application, pull_request, branch, is_closed, forge: Some(forge) };
+        let command =
+            WantFetch { application, pull_request, branch, is_closed, forge: Some(forge), has_consent: false };
         api.propose(Command::WantFetch(command)).await?;
     }
     Ok((status, format!("{message}\n")).into_response())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::api::NoQuery;
+use common::api::comparison::Consent;
 use common::api::repositories::{
     CONNECT, ConnectRepository, ConnectedRepository, DISCONNECT, FETCH, HEAD, HOOK, HOOK_SECRET_MIN_CHARACTERS, RENEW,
     RepositoryView, VIEW,
@@ -23,6 +24,7 @@ use pacemaker_views::repositories::connection::describe_repository;
 
 use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
+use crate::http::comparison::consent::read_header;
 use crate::http::comparison::is_dry_run;
 use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -305,8 +307,16 @@ fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResu
     }
 }
 
-fn fetch_command(application: ApplicationId) -> Command {
-    Command::WantFetch(WantFetch { application, pull_request: BRANCH, branch: None, is_closed: false, forge: None })
+fn fetch_command(application: ApplicationId, consent: &Consent) -> Command {
+    Command::WantFetch(WantFetch {
+        application,
+        pull_request: BRANCH,
+        branch: None,
+        is_closed: false,
+        forge: None,
+        // The commit is not known yet, so no comparison can be confirmed by its ID.
+        has_consent: *consent == Consent::AnyWarning,
+    })
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryView> {
@@ -323,7 +333,8 @@ fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
 }
 
 async fn fetch(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    api.propose(call.key.attach_to(fetch_command(call.path))).await?;
+    let consent = read_header(&call.headers)?;
+    api.propose(call.key.attach_to(fetch_command(call.path, &consent))).await?;
     Ok(())
 }
 

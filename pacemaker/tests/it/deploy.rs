@@ -2,6 +2,7 @@
 
 use common::api::applications::{ACT_ON_VERSION, DEPLOY, ProjectFacts, ROLLBACK};
 use common::api::certificates::{AuthorityRequest, FOR_ROUTERS, NewAuthority, SET_AUTHORITY};
+use common::api::comparison::Consent;
 use common::api::routes::TABLE;
 use common::api::settings::{CHANGE, ChangeSettings, SettingChange};
 use common::api::why::EXPLAIN;
@@ -114,24 +115,53 @@ async fn rollback_with_an_old_number_or_an_old_comparison_is_refused() {
     deploy(&client, b"second").await;
     let id = first.application;
     let path = ROLLBACK.path_to(&id);
-    let seen = client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap();
+    let seen = Consent::Comparison(client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap());
     deploy(&client, b"third").await;
 
     let to_release = |number| (id, VersionNumber(number), VersionAction::Rollback);
     let old_number = client.change(&ACT_ON_VERSION, to_release(1), &(), None).await.unwrap_err();
-    let old_comparison = client.change_as_confirmed(&ROLLBACK, id, &(), "key-1", &seen).await.unwrap_err();
+    let old_comparison = client.change_with_consent(&ROLLBACK, id, &(), "key-1", &seen).await.unwrap_err();
 
     assert_eq!(old_number.status(), Some(409));
     assert_eq!(old_comparison.problem().unwrap().code, ProblemCode::ComparisonStale);
     assert_eq!(current(&client, &first).await, Some(3));
 
-    let seen = client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap();
-    let started = client.change_as_confirmed(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
+    let seen = Consent::Comparison(client.dry_run(&ROLLBACK, &path, &()).await.unwrap().id.unwrap());
+    let started = client.change_with_consent(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
     wait_for_job(&client, started.job).await;
-    let repeated = client.change_as_confirmed(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
+    let repeated = client.change_with_consent(&ACT_ON_VERSION, to_release(2), &(), "key-2", &seen).await.unwrap();
 
     assert_eq!(repeated.job, started.job);
     assert_eq!(current(&client, &first).await, Some(2));
+}
+
+#[tokio::test]
+async fn rollback_and_deployment_that_open_access_are_refused_without_consent() {
+    let (_directory, pacemaker) = fresh().await;
+    let client = pacemaker.administrator();
+    let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
+    let first = deploy(&client, b"public").await;
+    let mut private = request_for(upload(&client, b"private").await);
+    private.manifest.push_str("    access: {networks: [10.0.0.0/8]}\n");
+    wait_for_job(&client, client.deploy(&private, "private").await.unwrap().job).await;
+    let public = request_for(upload(&client, b"public again").await);
+
+    let deployment = client.deploy(&public, "public").await.unwrap_err();
+    let rollback = client.change(&ROLLBACK, first.application, &(), None).await.unwrap_err();
+
+    assert_eq!(deployment.problem().unwrap().code, ProblemCode::ConsentRequired);
+    assert_eq!(rollback.problem().unwrap().code, ProblemCode::ConsentRequired);
+    assert_eq!(current(&client, &first).await, Some(2));
+
+    let id = rollback.problem().unwrap().dry_run.clone().unwrap().id.unwrap();
+    let seen = Consent::Comparison(id);
+    let started = client.change_with_consent(&ROLLBACK, first.application, &(), "back", &seen).await.unwrap();
+    wait_for_job(&client, started.job).await;
+    wait_for_job(&client, client.deploy(&private, "private-again").await.unwrap().job).await;
+    let started = client.change_with_consent(&DEPLOY, (), &public, "public", &Consent::AnyWarning).await.unwrap();
+    wait_for_job(&client, started.job).await;
+
+    assert_eq!(current(&client, &first).await, Some(4));
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ fn add_to_verbs(parent: Command, names: &str) -> Command {
             return verb;
         }
         verb.arg(flag("dry-run", "Only show what would change"))
-            .arg(flag("yes", "Skip the confirmation prompt"))
+            .arg(flag("yes", "Agree to the warnings of the change, without a prompt"))
             .arg(Arg::new("confirms").long("confirms").hide(true))
     })
 }
@@ -52,6 +52,7 @@ pub(super) fn read_flags(matches: &ArgMatches) -> Review {
     Review {
         is_dry_run: flag("dry-run") == Some(true),
         asks: flag("yes") == Some(false),
+        agrees: flag("yes") == Some(true),
         confirms: matches.try_get_one("confirms").ok().flatten().cloned(),
     }
 }

@@ -2,23 +2,18 @@
 //!
 //! The cluster does the work, as one job. Without data, that is the deployment in `promote`.
 
-use std::io::IsTerminal as _;
-
 use clap::Args;
-use common::api::comparison::Difference;
 use common::api::definitions::{PUBLISH, PublishRequest};
 use common::id::{ApplicationName, WorkspaceStub};
-use common::manifest::service::PARAMETERS;
 
 use super::job::finish;
 use super::promote;
+use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
-use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
-use crate::terminal::confirm;
-use crate::terminal::suggestion::{application_argument, command_with_yes};
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm app publish`.
 #[derive(Debug, Args)]
@@ -63,30 +58,7 @@ async fn publish_with_data(arguments: &PublishArguments, global: &GlobalArgument
     let source = origin.application(name).await?;
 
     let request = PublishRequest { workspace: to.clone(), with_data: true };
-    let has_data = source.services.iter().any(|service| service.is_used && service.plugin.as_str() != PARAMETERS)
-        || destination.application_if_any(name.as_str()).await?.is_some_and(|existing| existing.current.is_some());
-    let send = async || {
-        let dry_run = origin.compare(&PUBLISH, source.id, &request, &action).await?;
-        origin.show_comparison(&dry_run)?;
-        let comparison = dry_run.comparison;
-        // Unlike other changes, copying or replacing data stops scripts too.
-        let needs_consent = std::io::stdin().is_terminal() && comparison.iter().any(Difference::needs_consent);
-        if origin.review.asks && (has_data || needs_consent) {
-            let yes_command = command_with_yes(&format!("app publish {name} --to {to} --with-data"), &source.workspace);
-            confirm::ask(
-                "Publishing interrupts the application, or leaves or replaces data.",
-                to.as_str(),
-                &action,
-                &yes_command,
-            )?;
-        }
-        origin
-            .client
-            .change(&PUBLISH, source.id, &request, Some(&idempotency_key()?))
-            .await
-            .map_err(origin.failed(&action))
-    };
-
+    let send = async || origin.change(&PUBLISH, source.id, &request, &action).await;
     let started = when_idle(destination, name, send).await?;
     if arguments.detach {
         return finish(destination, &started, &action, true).await;

@@ -7,6 +7,8 @@ mod previews;
 use std::time::Duration;
 
 use clap::Subcommand;
+use common::api::ProblemCode;
+use common::api::comparison::Consent;
 use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW};
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::repository::{FetchError, Keys};
@@ -14,8 +16,8 @@ use common::time::Timestamp;
 
 use super::login::Secrets;
 use super::promote::ApplicationRef;
-use crate::connection::Connection;
 use crate::connection::follow::follow;
+use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, table};
 use crate::terminal::suggestion::with_workspace;
@@ -47,6 +49,9 @@ pub(crate) enum RepositoryVerb {
         /// Return immediately instead of waiting.
         #[arg(long)]
         detach: bool,
+        /// Agree to the warnings of the deployment.
+        #[arg(long)]
+        yes: bool,
     },
     /// Stop deploying from the repository; the application keeps running.
     Disconnect {
@@ -69,9 +74,10 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
             let view = fetch_repository_view(connection, id, application).await?;
             connection.print(&view, describe)
         }
-        RepositoryVerb::Fetch { application, detach } => {
+        RepositoryVerb::Fetch { application, detach, yes } => {
+            let consent = if *yes { Consent::AnyWarning } else { Consent::Missing };
             let id = connection.application(application).await?.id;
-            fetch(connection, id, application, *detach).await
+            fetch(connection, ApplicationRef { id, name: application }, &consent, *detach).await
         }
         RepositoryVerb::Disconnect { application } => {
             let id = connection.application(application).await?.id;
@@ -163,7 +169,9 @@ fn describe(view: &RepositoryView) -> String {
 }
 
 fn command_error(fetch: FetchError, action: &str) -> CommandError {
-    let mut error = CommandError::new(code::JOB_FAILED, action, fetch.why);
+    let needs_consent = fetch.code == ProblemCode::ConsentRequired;
+    let code = if needs_consent { ProblemCode::ConsentRequired.as_str() } else { code::JOB_FAILED };
+    let mut error = CommandError::new(code, action, fetch.why);
     error.next = fetch.next;
     error.output = fetch.output;
     error.job = fetch.job;
@@ -171,10 +179,16 @@ fn command_error(fetch: FetchError, action: &str) -> CommandError {
 }
 
 /// Deploys the newest commit, and shows the progress.
-async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationName, is_detached: bool) -> CommandResult {
+async fn fetch(
+    connection: &Connection,
+    ApplicationRef { id, name }: ApplicationRef<'_>,
+    consent: &Consent,
+    is_detached: bool,
+) -> CommandResult {
     let action = format!("deploy `{name}` from its repository");
     let before = last_fetch(&fetch_repository_view(connection, id, name).await?).map(|fetch| fetch.ended);
-    connection.change(&FETCH, id, &(), &action).await?;
+    let key = idempotency_key()?;
+    connection.client.change_with_consent(&FETCH, id, &(), &key, consent).await.map_err(connection.failed(&action))?;
     if is_detached {
         let line =
             format!("`pm repository show {}` shows the result.", with_workspace(name.as_str(), &connection.workspace));

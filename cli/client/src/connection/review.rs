@@ -1,9 +1,10 @@
-//! Shows the cluster's comparison before a change, and asks for consent on a terminal.
+//! Shows the cluster's comparison before a change, and gets the consent that the cluster requires for a warning:
+//! from a person on a terminal, or from `--yes`.
 
 use std::io::{self, IsTerminal as _};
 
 use common::api::ProblemCode;
-use common::api::comparison::{Difference, DryRun, Part};
+use common::api::comparison::{Consent, Difference, DryRun, Part};
 use common::api::{Endpoint, Form, JobStarted, Json, Names, NoQuery};
 use common::digest::Digest;
 use common::id::ApplicationId;
@@ -27,6 +28,8 @@ pub(crate) struct Review {
     pub(crate) is_dry_run: bool,
     /// True to ask before a risky change: the verb has `--yes`, but it was not given.
     pub(crate) asks: bool,
+    /// True if `--yes` was given.
+    pub(crate) agrees: bool,
     /// For the console, which asks in a browser: the ID of the only comparison with a warning that is accepted.
     pub(crate) confirms: Option<String>,
 }
@@ -43,23 +46,28 @@ impl Connection {
         self.client.dry_run(endpoint, &endpoint.path_to(&names), body).await.map_err(self.failed(action))
     }
 
-    /// Shows the effects of a change, and fails if it must not be made. Scripts are not asked. Returns the ID of the
-    /// comparison if a person was there to read it.
+    /// Shows the effects of a change, and fails if the user declines it. Returns the consent for its request.
     pub(crate) async fn confirm<P: Names, B: Form<Value: Serialize + Sync>, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
         body: &B::Value,
         action: &str,
-    ) -> CommandResult<Option<Digest>> {
-        let is_shown = self.review.is_dry_run || (endpoint.is_compared && self.shows_comparisons());
-        if !is_shown {
-            return Ok(None);
+    ) -> CommandResult<Consent> {
+        if !endpoint.is_compared && !self.review.is_dry_run {
+            return Ok(Consent::Missing);
+        }
+        if !self.shows_comparisons() {
+            return Ok(self.consent_of_flags());
         }
 
         let dry_run = self.compare(endpoint, names, body, action).await?;
-        self.ask_for_consent(&dry_run, action)?;
-        Ok(if self.asks_for_confirmation() { dry_run.id } else { None })
+        self.ask_for_consent(&dry_run, action)
+    }
+
+    /// The consent of a user who has not read the comparison.
+    pub(crate) const fn consent_of_flags(&self) -> Consent {
+        if self.review.agrees { Consent::AnyWarning } else { Consent::Missing }
     }
 
     /// Deploys an application's code again. `request` makes the body that confirms a comparison. If that comparison is
@@ -72,10 +80,10 @@ impl Connection {
         action: &str,
     ) -> CommandResult<JobStarted> {
         loop {
-            let confirms = self.confirm(endpoint, application, &request(None), action).await?;
-            let body = request(confirms);
+            let consent = self.confirm(endpoint, application, &request(None), action).await?;
+            let body = request(consent.comparison().cloned());
             let key = idempotency_key()?;
-            let started = self.client.change(endpoint, application, &body, Some(&key)).await;
+            let started = self.client.change_with_consent(endpoint, application, &body, &key, &consent).await;
             match started.map_err(self.failed(action)) {
                 Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE_COMPARISON_REASON),
                 started => return started,
@@ -84,7 +92,7 @@ impl Connection {
     }
 
     /// True if a person is asked before a risky change.
-    pub(crate) fn asks_for_confirmation(&self) -> bool {
+    fn asks_for_confirmation(&self) -> bool {
         self.review.asks && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
@@ -96,13 +104,22 @@ impl Connection {
             || self.confirms.borrow().is_some()
     }
 
-    /// Shows a comparison, and asks if it has a warning.
-    pub(crate) fn ask_for_consent(&self, dry_run: &DryRun, action: &str) -> CommandResult {
+    /// Shows a comparison, and asks if it has a warning. A script is not asked: the cluster refuses its request.
+    pub(crate) fn ask_for_consent(&self, dry_run: &DryRun, action: &str) -> CommandResult<Consent> {
         self.show_comparison(dry_run)?;
-        if !dry_run.comparison.iter().any(Difference::needs_consent) {
-            return Ok(());
+        let is_read = self.asks_for_confirmation() || self.confirms.borrow().is_some();
+        if !is_read {
+            return Ok(self.consent_of_flags());
         }
 
+        if dry_run.comparison.iter().any(Difference::needs_consent) {
+            self.ask_about_warnings(dry_run, action)?;
+        }
+        Ok(dry_run.id.clone().map_or(Consent::Missing, Consent::Comparison))
+    }
+
+    /// Asks on the terminal. For the console, it returns the comparison to ask about, unless that is confirmed.
+    fn ask_about_warnings(&self, dry_run: &DryRun, action: &str) -> CommandResult {
         let id = comparison_id(&dry_run.comparison);
         if self.confirms.borrow().as_ref().is_some_and(|confirmed| confirmed != id.as_str()) {
             let mut error = CommandError::new(code::NOT_CONFIRMED, action, "it has a warning that was not confirmed");

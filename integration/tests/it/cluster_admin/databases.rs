@@ -49,7 +49,7 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
     let mut kills = 0;
     for messages in (1..).step_by(step) {
         gate.close_after(messages);
-        let deploy = ["deploy", "--detach", shop.argument()?];
+        let deploy = ["deploy", "--detach", "--yes", shop.argument()?];
         admin.pm(&deploy).await?.success()?;
         let was_created = eventually("the database is made, or its maker stopped", || async {
             let status = admin.json(&["status", "shop"]).await.ok()?;

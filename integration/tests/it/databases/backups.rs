@@ -121,7 +121,9 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     // A deletion is undone by deploying and restoring.
     let deleted = pm(dev, "delete shop --yes").await?;
     assert!(deleted.contains("`pm app undelete shop` brings it back"), "{deleted}");
-    deploy(dev, &shop).await?;
+    let refused = dev.pm(&["deploy", shop.argument()?]).await?.failure()?.stderr;
+    assert!(refused.contains("a deleted application had this name"), "{refused}");
+    dev.pm(&["deploy", shop.argument()?, "--yes"]).await?.success()?;
     pm(dev, "service restore shop db --yes").await?;
     assert_eq!(kind.read_value(dev, "shop db").await?, "repaired");
     Ok(())

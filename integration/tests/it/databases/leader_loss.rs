@@ -31,7 +31,7 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
 
     // The leader crashes immediately, after the step for the account, and after the step for the database.
     for (made, dropped) in [("select 1", "select 1"), (ACCOUNTS, DATABASES), (DATABASES, ACCOUNTS)] {
-        let deploy = ["deploy", "--detach", shop.argument()?];
+        let deploy = ["deploy", "--detach", "--yes", shop.argument()?];
         dev.pm(&deploy).await?.success()?;
         wait_for_query_result(&url, made, "1").await?;
         crash(&mut dev).await?;

@@ -267,7 +267,7 @@ mod gate {
 
         let refusal = dev.pm(&["service", "delete", "shop", "cache", "--yes"]).await?.failure()?.stderr;
         assert!(refusal.contains("pm service detach"), "{refusal}");
-        dev.pm(&["service", "detach", "shop", "cache"]).await?.success()?;
+        dev.pm(&["service", "detach", "shop", "cache", "--yes"]).await?.success()?;
         let list = dev.pm(&["service", "list", "shop"]).await?.success()?.stdout;
         assert!(list.contains("kept until"), "{list}");
 

@@ -84,7 +84,7 @@ async fn deploy(shop: &Driver<'_>, project: &Path, files: &[(&str, &str)]) -> Re
     for (path, text) in files {
         fs::write(project.join(path), text)?;
     }
-    pm(shop, &format!("deploy {} --compose --name shop", project.display())).await
+    pm(shop, &format!("deploy {} --compose --name shop --yes", project.display())).await
 }
 
 /// The values of these keys in the application's state.

@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::ApplicationView;
+use common::api::comparison::{CONFIRMS_HEADER, Consent};
 use common::digest::Digest;
 use integration::{DevProcess, TestApp, eventually};
 use reqwest::RequestBuilder;
@@ -30,7 +31,8 @@ impl Driver<'_> {
     /// In the request, `SHOP` stands for the application's path.
     pub(super) async fn run(&self, line: &str, request: &str, body: Value) -> Result<String> {
         if self.interface == Interface::Api {
-            return self.send(request, body).await;
+            let consent = if line.contains("--yes") { Consent::AnyWarning } else { Consent::Missing };
+            return self.send(request, body, &consent).await;
         }
 
         let line = format!("--workspace {} {line}", self.workspace);
@@ -75,7 +77,7 @@ impl Driver<'_> {
 
         let manifest = fs::read_to_string(source.path().join("manifest.yml"))?;
         let body = json!({"workspace": self.workspace, "manifest": manifest, "source": digest, "promote": true});
-        self.send("POST /v1/deployments", body).await.map(drop)
+        self.send("POST /v1/deployments", body, &Consent::Missing).await.map(drop)
     }
 
     /// The definition: YAML from the CLI, JSON from the API.
@@ -112,13 +114,16 @@ impl Driver<'_> {
         Ok(self.http.request(method.parse()?, url).bearer_auth(token))
     }
 
-    async fn send(&self, line: &str, body: Value) -> Result<String> {
+    async fn send(&self, line: &str, body: Value, consent: &Consent) -> Result<String> {
         let mut request = if line.contains("SHOP") {
             let id = self.view().await?.id;
             self.request(&line.replace("SHOP", &format!("applications/{id}")))?
         } else {
             self.request(line)?
         };
+        if let Some(value) = consent.header() {
+            request = request.header(CONFIRMS_HEADER, value);
+        }
         if !body.is_null() {
             request = request.json(&body);
         }

@@ -155,7 +155,7 @@ async fn roll_back(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
     shop.deploy(source).await?;
     shop.set_token("hidden-second").await?;
 
-    let output = shop.run("rollback shop", "POST /v1/SHOP/rollback", Value::Null).await?;
+    let output = shop.run("rollback shop --yes", "POST /v1/SHOP/rollback", Value::Null).await?;
     assert!(output.contains("the secret `TOKEN` gets back"), "{output}");
     assert!(!output.contains("hidden"), "{output}");
     let state = visit(shop, DOMAIN, "/state").await?;

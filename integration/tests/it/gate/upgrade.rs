@@ -320,7 +320,7 @@ async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     let nodes = pm_json(dev, &["node", "list"]).await?;
     assert_eq!(nodes[0]["release"], ProtocolVersion::CURRENT.0, "{nodes}");
 
-    dev.pm(&["rollback", "guestbook"]).await?.success()?;
+    dev.pm(&["rollback", "guestbook", "--yes"]).await?.success()?;
     assert_eq!(dev.application("guestbook").await?.current.map(|version| version.0), Some(guestbook));
 
     let staging = WorkspaceStub::parse("staging").context("naming a workspace")?;

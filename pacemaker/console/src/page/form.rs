@@ -130,8 +130,8 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
                 }
                 (Err(refusal), _) => Err(refusal),
             };
-            let result = result.or_else(|refusal| match &refusal.1 {
-                Some(comparison) => Ok(FormResponse::Show(Box::new(review_page(&sent, comparison)))),
+            let result = result.or_else(|refusal| match &refusal.0.dry_run {
+                Some(dry_run) => Ok(FormResponse::Show(Box::new(review_page(&sent, &dry_run.comparison)))),
                 None => Err(refusal),
             });
 

@@ -134,6 +134,9 @@ pub struct PendingFetch {
     /// The commit whose checks have passed; none for the newest commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
+    /// True if the user who asked for the fetch has agreed to the warnings of its deployment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_consent: bool,
 }
 
 /// The result of a fetch.

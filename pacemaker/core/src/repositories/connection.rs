@@ -63,6 +63,9 @@ pub struct WantFetch {
     pub is_closed: bool,
     /// As in [`PendingFetch`].
     pub forge: Option<Forge>,
+    /// As in [`PendingFetch`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_consent: bool,
 }
 
 /// Records the result of a fetch.
@@ -185,8 +188,16 @@ impl LogCommand for RenewRepositoryKeys {
 }
 
 impl LogCommand for WantFetch {
+    fn needs(&self) -> Option<Feature> {
+        self.has_consent.then_some(Feature::ConfirmedFetches)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = "fetched its repository";
+        let text = if self.has_consent {
+            "fetched its repository, and agreed to any warning"
+        } else {
+            "fetched its repository"
+        };
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -221,6 +232,7 @@ impl LogCommand for WantFetch {
             is_closed: self.is_closed,
             forge: self.forge,
             commit: None,
+            has_consent: self.has_consent,
         };
         repository.wanted.insert(self.pull_request, wanted);
 

@@ -77,6 +77,7 @@ impl LogCommand for RecordLook {
                     is_closed: false,
                     forge: self.forge.or(watch.hook_forge).or(watch.sender),
                     commit: is_pinned.then_some(commit),
+                    has_consent: false,
                 };
                 repository.wanted.insert(BRANCH, fetch);
             }

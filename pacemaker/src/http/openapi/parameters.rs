@@ -2,6 +2,7 @@
 //!
 //! A name means the same everywhere in the API, so its type is defined only once, here.
 
+use common::api::comparison::CONFIRMS_HEADER;
 use common::api::logs::LOG_TIMES;
 use common::api::{
     DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, RequestHeader, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET, VersionAction,
@@ -45,7 +46,8 @@ pub(super) fn parameters(endpoint: &EndpointDeclaration, generator: &mut SchemaG
     }
 
     let optional_key = endpoint.takes_key.then_some(RequestHeader { name: IDEMPOTENCY_KEY, is_required: false });
-    for RequestHeader { name, is_required } in endpoint.headers.iter().copied().chain(optional_key) {
+    let consent = endpoint.is_compared.then_some(RequestHeader { name: CONFIRMS_HEADER, is_required: false });
+    for RequestHeader { name, is_required } in endpoint.headers.iter().copied().chain(optional_key).chain(consent) {
         let mut header = describe_header(name);
         header["name"] = canonical_name(name).into();
         header["in"] = "header".into();
@@ -101,6 +103,11 @@ pub(super) fn describe_header(name: &str) -> Value {
             "A random value that the client chooses for each change. \
              A request that is repeated with the same key takes effect only once, and gets the same answer.",
             json!({ "type": "string", "minLength": 1, "maxLength": KEY_MAX_CHARACTERS }),
+        ),
+        CONFIRMS_HEADER => (
+            "Consent to a change with a warning, which is otherwise refused with the code `consent_required`: \
+             the `id` of the comparison that the user has seen, or `yes` for any warning.",
+            json!({ "type": "string", "pattern": "^(yes|[0-9a-f]{64})$" }),
         ),
         UPLOAD_OFFSET => (
             "In a request: the byte of the package at which the body begins. In an answer: \

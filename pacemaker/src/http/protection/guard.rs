@@ -34,6 +34,7 @@ use super::unkept::{UnkeptFiles, await_keeping};
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::comparison::TryOut;
+use crate::http::comparison::consent::Approved;
 use crate::http::endpoint::{BodyShape, EndpointDeclaration};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, buckets, comparison};
@@ -115,9 +116,14 @@ pub(crate) async fn middleware(
         Ok(needs) => needs,
         Err(refusal) => return Ok(refusal),
     };
+    let needs_approval = needs.approval.is_some();
     let points = guard.admit(&request, &caller, needs).await?;
 
-    let mut response = next.run(Request::from_parts(request.parts, body)).await;
+    let mut admitted = Request::from_parts(request.parts, body);
+    if needs_approval {
+        admitted.extensions_mut().insert(Approved);
+    }
+    let mut response = next.run(admitted).await;
     for point in points.iter().filter_map(|text| HeaderValue::try_from(text).ok()) {
         response.headers_mut().append(RETURN_POINT, point);
     }

@@ -17,13 +17,14 @@ use pacemaker_core::definition::transfer;
 use pacemaker_core::lookups::backups;
 use pacemaker_core::lookups::definitions::{self, definition_of};
 use pacemaker_core::lookups::deletions::{deleted_with_name, retains_bucket};
+use pacemaker_core::lookups::previews::preview_source;
 use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, VersionGoal};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::users::Scope;
 
-use crate::definition::deleted::advice_for_reused_name;
+use crate::definition::deleted::{advice_for_reused_name, reused_name};
 use crate::definition::release_effects::{self, ReleaseChange, unpromoted_release_note};
 use crate::definition::returning::{self, silenced_channels};
 use crate::definition::risks::{endangered_data, opened_access, orphaned_parts};
@@ -39,6 +40,44 @@ pub struct Baseline {
     job: Option<JobId>,
     /// The `ReturnToPoint` command, if the change returns the application to a point.
     returning: Option<ReturnToPoint>,
+    kind: ChangeKind,
+    /// The number of its newest release, which is 0 before the first. None if the application did not exist.
+    last_version: Option<VersionNumber>,
+    was_being_published: bool,
+}
+
+/// The kinds of changes whose risks are judged differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ChangeKind {
+    Deployment,
+    /// A change of variables, or a restart, which reads the variables of the workspace again.
+    Variables,
+    /// A rollback or a promotion.
+    Switch,
+    Undelete,
+    Other,
+}
+
+impl ChangeKind {
+    fn of(command: &Command) -> Self {
+        if command.release().is_some() {
+            Self::Deployment
+        } else if matches!(command, Command::ChangeSettings(_) | Command::Restart(_)) {
+            Self::Variables
+        } else if matches!(command, Command::Rollback(_) | Command::RollbackTo(_) | Command::PromoteVersion(_)) {
+            Self::Switch
+        } else if let Command::Define(Define { operation: Operation::Transfer(DataSource::FinalBackups), .. }) = command
+        {
+            Self::Undelete
+        } else {
+            Self::Other
+        }
+    }
+
+    /// True if a secret can only get an earlier value because a user has set that value again.
+    const fn has_chosen_values(self) -> bool {
+        matches!(self, Self::Deployment | Self::Variables)
+    }
 }
 
 /// The effects that commands would have.
@@ -84,6 +123,10 @@ impl Baseline {
                 running: definition(state, &workspace, &name),
                 current: application.and_then(|application| application.current),
                 job: application.and_then(|application| application.job),
+                kind: ChangeKind::of(command),
+                last_version: application.map(|application| VersionNumber(application.last_version)),
+                was_being_published: application
+                    .is_some_and(|application| release_effects::is_being_published(state, application.id)),
                 workspace,
                 name,
                 returning,
@@ -94,10 +137,32 @@ impl Baseline {
     /// The effects of the commands that have been applied since this baseline was recorded.
     pub fn compare(&self, state: &State, reports: &NodeReports) -> Vec<Difference> {
         let effects = match state.deployed_to(&self.workspace, &self.name) {
-            Some(application) => self.effects(state, application, reports),
+            Some(application) => self.judged_effects(state, application, reports),
             None => compare::differences(&self.running, &Definition::default()),
         };
         effects.into_iter().map(|effect| effect.on(&self.workspace, &self.name)).collect()
+    }
+
+    /// The effects on an application that exists now, with the risks that depend on the kind of change.
+    fn judged_effects(&self, state: &State, application: &Application, reports: &NodeReports) -> Vec<Effect> {
+        let mut effects = self.effects(state, application, reports);
+        if self.last_version.is_none() && self.kind != ChangeKind::Undelete {
+            effects.extend(reused_name(state, application));
+        }
+
+        // A switch creates a release only to keep replaced secrets, which its summary says.
+        if self.kind == ChangeKind::Switch {
+            let created = application.versions.values().filter(|version| Some(version.number) > self.last_version);
+            effects.extend(created.filter_map(|version| version.change.clone()).map(|text| Effect::note(text, None)));
+        }
+
+        // A preview is disposable, and a new pull request could get the same definition without any warning.
+        if self.kind == ChangeKind::Deployment && preview_source(state, application).is_some() {
+            for effect in &mut effects {
+                effect.risk = effect.risk.filter(|risk| *risk == Risk::RequestsWait);
+            }
+        }
+        effects
     }
 
     /// Notes about existing servers for which the manifest now names another version.
@@ -158,7 +223,7 @@ impl Baseline {
             let change = ReleaseChange { state, application, current, next };
             let starting = started.filter(|version| version.goal == VersionGoal::Running || switches);
             let start = ReleaseChange { next: starting.unwrap_or(next), ..change };
-            if self.returning.is_none() {
+            if self.returning.is_none() && !self.kind.has_chosen_values() {
                 effects.extend(rollbacks::revived_secrets(&start));
             }
             if self.returning.is_none_or(|command| command.keeps_data) {
@@ -199,7 +264,7 @@ impl Baseline {
     /// The part of `transfer_effects` for an application that is being published.
     fn original_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
         let mut effects = Vec::new();
-        if !release_effects::is_being_published(state, application.id) {
+        if self.was_being_published || !release_effects::is_being_published(state, application.id) {
             return effects;
         }
 
@@ -257,9 +322,10 @@ impl Baseline {
                     && !has_its_bucket
                     && transfer::backup_for(state, application.id, &service.name, BackupReason::Deletion).is_none()
             });
-            effects.extend(without_backup.map(|service| {
-                Effect::note(format!("`{}` has no backup, and starts empty", service.name), Some(Risk::LosesData))
-            }));
+            effects.extend(
+                without_backup
+                    .map(|service| Effect::note(format!("`{}` has no backup, and starts empty", service.name), None)),
+            );
 
             // The last one is the application that comes back.
             let mut others = deleted_with_name(state, application.workspace, &application.name);

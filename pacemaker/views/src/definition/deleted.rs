@@ -1,10 +1,13 @@
 //! Derives the definition with which a deleted application comes back.
 
+use common::api::comparison::Risk;
 use common::api::definitions::Stopped;
+use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::text::join_or;
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
+use pacemaker_core::definition::compare::Effect;
 use pacemaker_core::definition::deleted::UNDELETE_DESCRIPTION;
 use pacemaker_core::lookups::deletions::deleted_with_name;
 use pacemaker_core::records::applications::Application;
@@ -69,6 +72,22 @@ pub(super) fn advice_for_reused_name(
          `pm app undelete {argument} --id {id}`",
         existing.name
     ))
+}
+
+/// The warning if a new application takes the name of a deleted application that had data.
+pub(super) fn reused_name(state: &State, created: &Application) -> Option<Effect> {
+    let candidates = deleted_with_name(state, created.workspace, &created.name);
+    let had_data = candidates.iter().any(|deleted| deleted.definition.used_services().any(ServiceSpec::has_data));
+    if !had_data {
+        return None;
+    }
+
+    let text = format!(
+        "a deleted application had this name, and the new one starts without its data. To bring the deleted one \
+         back instead, run `pm app undelete {}`",
+        state.application_argument(created.id)
+    );
+    Some(Effect::note(text, Some(Risk::LosesData)))
 }
 
 fn check_name_is_free(state: &State, workspace: &WorkspaceStub, name: &ApplicationName) -> Result<(), Rejection> {

@@ -1,5 +1,6 @@
 //! Announces commits that are not live, in words that viewers may read.
 
+use common::api::ProblemCode;
 use common::api::rehearsals::Verdict;
 use common::forge::held::HeldCommit;
 use common::forge::held::HoldCause::{
@@ -12,6 +13,7 @@ use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::repositories::{BRANCH, FetchRecord};
 use pacemaker_core::repositories::commits::is_live;
 
+use crate::definition::rollbacks::rolled_back_release;
 use crate::notifications::alert;
 use crate::repositories::held::held_commit;
 
@@ -39,8 +41,7 @@ pub fn redacted_held_commit(state: &State, id: ApplicationId) -> Option<HeldComm
 pub(super) fn held_alert(state: &State, application: &Application) -> Option<Alert> {
     let held = redacted_held_commit(state, application.id)?;
     let head = application.repository.as_ref()?.watch.head.as_ref();
-    let is_automatic =
-        application.versions.values().next_back().is_some_and(|newest| newest.auto_rollback_reason.is_some());
+    let is_automatic = rolled_back_release(application).is_some();
     let is_reported = failed_fetch(state, application).is_some();
 
     let (cause, event) = match held.cause {
@@ -61,6 +62,15 @@ pub(super) fn held_alert(state: &State, application: &Application) -> Option<Ale
 /// failed deployment.
 pub(super) fn failed_fetch(state: &State, application: &Application) -> Option<Alert> {
     let fetch = last_fetch(application).filter(|fetch| fetch.failure.is_some())?;
+    if lacks_consent(application, fetch) {
+        let argument = state.application_argument(application.id);
+        let text = format!(
+            "The last push was not deployed, because it has a warning.\n`pm repository show {argument}` shows it, \
+             and `pm repository fetch {argument} --yes` agrees."
+        );
+        return Some(alert::alert(state, application.id, "repository", "a push needs consent", &text)?.at(fetch.ended));
+    }
+
     let revision = &fetch.fetched.revision;
     let is_version = revision.is_some() && application.versions.values().any(|version| version.revision == *revision);
     let summary = match holding_verdict(application, fetch) {
@@ -74,6 +84,12 @@ pub(super) fn failed_fetch(state: &State, application: &Application) -> Option<A
     let argument = state.application_argument(application.id);
     let text = format!("The last push was not deployed.\n`pm repository show {argument}` says why.");
     Some(alert::alert(state, application.id, "repository", summary, &text)?.at(fetch.ended))
+}
+
+/// True if the cluster has refused the commit of a fetch for a warning, and no user has made it live since.
+fn lacks_consent(application: &Application, fetch: &FetchRecord) -> bool {
+    let is_refused = fetch.error.as_ref().is_some_and(|error| error.code == ProblemCode::ConsentRequired);
+    is_refused && fetch.fetched.revision.as_ref().is_none_or(|revision| !is_live(application, &revision.commit))
 }
 
 /// The verdict that has held the commit of a fetch back, unless a user has promoted its release since.

@@ -57,6 +57,7 @@ pub fn held_fetches(state: &State) -> Vec<WantFetch> {
                     branch: held.branch.clone(),
                     is_closed: false,
                     forge: held.forge,
+                    has_consent: false,
                 });
             }
         }

@@ -94,18 +94,26 @@ fn failed_deployment(application: &Application, repository: &Repository, name: &
         return None;
     }
 
-    let outcome = if error.code == ProblemCode::ApprovalRequired.as_str() {
+    let needs_consent = error.code == ProblemCode::ConsentRequired;
+    let outcome = if needs_consent {
+        "has stopped"
+    } else if error.code == ProblemCode::ApprovalRequired.as_str() {
         "needs an approval, and then `pm repository fetch`"
     } else {
         "failed"
     };
     let reason = error.why.lines().next().unwrap_or_default();
+    let next = if needs_consent {
+        format!("`pm repository fetch {name} --yes` agrees, and deploys the newest commit")
+    } else {
+        format!("`pm repository fetch {name}` tries again")
+    };
 
     Some(HeldCommit {
         commit: head.map(|head| head.commit.clone()),
         cause: HoldCause::FailedDeployment,
         reason: format!("the last deployment {outcome}: {reason}"),
-        next: Some(format!("`pm repository fetch {name}` tries again")),
+        next: Some(next),
     })
 }
 

@@ -13,6 +13,6 @@ eval "$(block sh 2)"
 show 'pm service import'
 
 pm service rotate shop db
-show 'pm service detach'
+show 'pm service detach' --with --yes
 pm release stop shop 3
 show 'pm service delete' --with --yes

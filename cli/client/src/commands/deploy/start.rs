@@ -1,8 +1,8 @@
 //! Asks the user to confirm a deployment, uploads its package if necessary, and starts it when no other job runs.
 
 use common::api::applications::DEPLOY;
+use common::api::comparison::Consent;
 use common::api::{DeployRequest, JobStarted, ProblemCode};
-use common::digest::Digest;
 
 use super::package::Package;
 use super::plan::Plan;
@@ -26,9 +26,10 @@ impl DeploymentStarter<'_> {
     pub(super) async fn confirm_and_send(&self, mut request: DeployRequest) -> CommandResult<JobStarted> {
         loop {
             request.confirms = None;
-            request.confirms =
+            let consent =
                 when_idle(self.connection, self.plan.application(), async || self.confirm(&request).await).await?;
-            match self.send(&request).await {
+            request.confirms = consent.comparison().cloned();
+            match self.send(&request, &consent).await {
                 Err(error) if error.code == ProblemCode::ComparisonStale => {
                     self.connection.inform(STALE_COMPARISON_REASON);
                 }
@@ -37,13 +38,13 @@ impl DeploymentStarter<'_> {
         }
     }
 
-    /// Shows the comparison. Returns the comparison's ID if a person has reviewed the changes.
-    async fn confirm(&self, request: &DeployRequest) -> CommandResult<Option<Digest>> {
+    /// Shows the comparison. Returns the consent for the request.
+    async fn confirm(&self, request: &DeployRequest) -> CommandResult<Consent> {
         let connection = self.connection;
         let name = self.plan.application();
         let action = &self.plan.action;
         if !connection.shows_comparisons() {
-            return Ok(None);
+            return Ok(connection.consent_of_flags());
         }
 
         // Wait for a running job, because it changes what the deployment is compared with.
@@ -60,33 +61,34 @@ impl DeploymentStarter<'_> {
                 connection.progress.item(decision);
             }
         }
-        connection.ask_for_consent(&dry_run, action)?;
-
-        let is_read = connection.asks_for_confirmation() || connection.confirms.borrow().is_some();
-        Ok(if is_read { dry_run.id } else { None })
+        connection.ask_for_consent(&dry_run, action)
     }
 
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
     ///
     /// Trying before the upload saves a request: after a mistake elsewhere, the cluster usually has the package.
-    async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
-        let response = self.send_once(request).await?;
+    async fn send(&self, request: &DeployRequest, consent: &Consent) -> CommandResult<JobStarted> {
+        let response = self.send_once(request, consent).await?;
         let failed = self.connection.failed(&self.plan.action);
         match response {
             Err(error) if is_unknown_package(&error) => {
                 self.package.upload(self.connection, self.plan.application(), &self.plan.action).await?;
-                self.send_once(request).await?.map_err(failed)
+                self.send_once(request, consent).await?.map_err(failed)
             }
             response => response.map_err(failed),
         }
     }
 
     /// Sends the request when it is this deployment's turn.
-    async fn send_once(&self, request: &DeployRequest) -> CommandResult<Result<JobStarted, pacemaker_client::Error>> {
+    async fn send_once(
+        &self,
+        request: &DeployRequest,
+        consent: &Consent,
+    ) -> CommandResult<Result<JobStarted, pacemaker_client::Error>> {
         let attempt = async || {
             self.check_current(request).await?;
             let key = idempotency_key()?;
-            match self.connection.client.deploy(request, &key).await {
+            match self.connection.client.change_with_consent(&DEPLOY, (), request, &key, consent).await {
                 // The caller recovers from this error.
                 Err(error) if is_unknown_package(&error) => Ok(Err(error)),
                 result => result.map(Ok).map_err(self.connection.failed(&self.plan.action)),

@@ -4,6 +4,7 @@ use std::io::{self, Read as _};
 use std::time::Duration;
 
 use clap::Args;
+use common::api::ProblemCode;
 use common::api::rehearsals::Rehearsal;
 use common::forge::api::TokenHeader;
 use common::forge::{Progress, Status, path_of};
@@ -32,6 +33,7 @@ const FORGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of `pm git fetch`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct FetchArguments {
     /// The application.
     application: ApplicationName,
@@ -48,6 +50,9 @@ pub(crate) struct FetchArguments {
     /// Rehearse the commit first, and deploy it only if it passes.
     #[arg(long)]
     require_pass: bool,
+    /// Agree to the warnings of the deployment.
+    #[arg(long)]
+    yes: bool,
 }
 
 impl FetchArguments {
@@ -68,7 +73,9 @@ pub(super) async fn run(arguments: &FetchArguments, global: &GlobalArguments) ->
         .ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
 
     let mut fetched = Fetched::default();
-    let deployed = fetch_and_deploy(&request, arguments, global, &mut fetched).await;
+    let mut global = global.clone();
+    global.review.agrees = arguments.yes;
+    let deployed = fetch_and_deploy(&request, arguments, &global, &mut fetched).await;
 
     let error = deployed.as_ref().err().map(|error| FetchError {
         code: error.code.clone(),
@@ -109,6 +116,8 @@ async fn fetch_and_deploy(
         Ok(deployment) => deployment.connect_and_deploy(global).await,
         Err(error) => Err(error),
     };
+    let consent_command = format!("pm repository fetch {application_argument} --yes");
+    let deployed = deployed.map_err(|error| error.consent_with(&consent_command));
 
     match &deployed {
         Ok(DeployOutput { version, urls, rehearsal, .. }) => {
@@ -121,6 +130,11 @@ async fn fetch_and_deploy(
             reporter.report(Progress::Deployed, &message, url).await;
             fetched.version = Some(*version);
             fetched.url = urls.first().cloned();
+        }
+        // Forges cut a long description, so it has the command instead of the warnings.
+        Err(error) if error.code == ProblemCode::ConsentRequired => {
+            let message = format!("It has a warning, and needs consent: {consent_command}");
+            reporter.report(Progress::Failed, &message, None).await;
         }
         Err(error) => reporter.report(Progress::Failed, &error.reason, None).await,
     }

@@ -68,7 +68,11 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
     if push_option("replan").is_some_and(|rest| rest.is_empty()) {
         deployment.replan();
     }
-    deployment.run(global).await
+
+    let mut global = global.clone();
+    global.review.agrees = push_option("yes").is_some_and(|rest| rest.is_empty());
+    let deployed = deployment.run(&global).await;
+    deployed.map_err(|error| error.consent_with(&format!("git push --push-option=yes REMOTE {name}")))
 }
 
 fn check_branch(name: &str, action: &str) -> CommandResult {

@@ -1,6 +1,7 @@
 //! `pm protect --restore`: asks for confirmation, starts the job that returns to a point, and follows it.
 
 use common::api::ApplicationView;
+use common::api::comparison::Consent;
 use common::api::protection::{RETURN, ReturnPoint, ReturnRequest, VIEW};
 use common::id::ApplicationName;
 
@@ -31,9 +32,10 @@ impl Restore<'_> {
         let action = format!("restore point {} of `{}`", self.point.number, self.name);
 
         let start = async || {
-            self.confirm(&action).await?;
+            let consent = self.confirm(&action).await?;
             let key = idempotency_key()?;
-            connection.client.change(&RETURN, id, &self.request, Some(&key)).await.map_err(connection.failed(&*action))
+            let response = connection.client.change_with_consent(&RETURN, id, &self.request, &key, &consent).await;
+            response.map_err(connection.failed(&*action))
         };
         let started = when_idle(connection, self.name, start).await?;
         if self.detaches {
@@ -52,11 +54,11 @@ impl Restore<'_> {
     }
 
     /// Shows the comparison. Rewinding data always needs a confirmation.
-    async fn confirm(&self, action: &str) -> CommandResult {
+    async fn confirm(&self, action: &str) -> CommandResult<Consent> {
         let connection = self.connection;
         let id = self.application.id;
         if self.is_confirmed || !self.restores_data() {
-            return connection.confirm(&RETURN, id, &self.request, action).await.map(drop);
+            return connection.confirm(&RETURN, id, &self.request, action).await;
         }
 
         let dry_run = connection.compare(&RETURN, id, &self.request, action).await?;
@@ -68,7 +70,8 @@ impl Restore<'_> {
             local(self.point.data_at.unwrap_or(self.point.at))
         );
         connection.progress.clear();
-        confirm::ask(&warning, self.name.as_str(), action, &format!("{command} --yes"))
+        confirm::ask(&warning, self.name.as_str(), action, &format!("{command} --yes"))?;
+        Ok(dry_run.id.map_or(Consent::Missing, Consent::Comparison))
     }
 
     /// Describes the result. `undo_point` is the point that the cluster has made just before the restore.

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::fetch;
 use super::keys::{self, GeneratedKeys, KeyArguments};
+use crate::commands::promote::ApplicationRef;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
@@ -126,7 +127,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     if generated.is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
-    fetch(connection, id, name, arguments.detach).await
+    fetch(connection, ApplicationRef { id, name }, &connection.consent_of_flags(), arguments.detach).await
 }
 
 /// True if the application is already connected to this address. Then its webhook and keys are kept.

@@ -19,7 +19,7 @@ async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Res
         assert_eq!(status(shop.get(router, "/").header("x-forwarded-for", "127.0.0.1")).await?, 403);
     }
 
-    shop.pm(&format!("access allow shop ::1,{}/24", shop.cluster.network.observer())).await?;
+    shop.pm(&format!("access allow shop ::1,{}/24 --yes", shop.cluster.network.observer())).await?;
     shop.pm_with("access password shop customer", PASSWORD).await?;
     password_is_needed(&shop).await?;
 
@@ -57,7 +57,7 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
             assert_eq!(status(shop.get(router, "/")).await?, refusal);
             assert_eq!(status(get(router, format!("1.{host}"))).await?, refusal);
         }
-        shop.pm("rollback shop").await?;
+        shop.pm("rollback shop --yes").await?;
         shop.wait_for_status("/", 200).await?;
     }
 

@@ -46,7 +46,7 @@ async fn path_needs_the_consent_of_another_application(shop: &Shop) -> Result<()
     shop.cluster.deploy(blog.set("/instances/0/routes_from", json!(["shop"]))?).await?;
     shop.pm("access login blog").await?;
     shop.wait_for_status("/blog", 401).await?;
-    shop.pm("access login blog off").await?;
+    shop.pm("access login blog off --yes").await?;
     for router in ROUTERS {
         let post = echoed(shop.get(router, "/blog/post")).await?;
         assert_eq!([&post["release"], &post["url"], &post["x-forwarded-prefix"]], ["blog", "/post", "/blog"]);

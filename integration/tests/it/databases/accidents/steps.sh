@@ -32,7 +32,8 @@ application: {name: $engine}
 instances: [{name: web, runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}}]
 services: [{name: db, plugin: paasmaker.service.$plugin$options}]
 END
-    pm deploy "$engine"
+    # The name may be that of a deleted application.
+    pm deploy "$engine" --yes
 }
 
 create() {

@@ -80,7 +80,7 @@ fn undelete_can_be_repeated_after_a_failed_restore() {
 }
 
 #[test]
-fn undelete_warns_only_of_a_service_without_a_backup() {
+fn undelete_names_a_service_without_a_backup_but_needs_no_consent() {
     let worlds = [
         world_after(Command::DeleteApplication),
         world_after(|delete| Command::DeleteWithoutBackup(DeleteWithoutBackup(delete))),
@@ -89,9 +89,22 @@ fn undelete_warns_only_of_a_service_without_a_backup() {
     let [with_backup, without_backup] =
         worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
 
-    let is_warning = |difference: &Difference| difference.needs_consent() && difference.text.contains("has no backup");
-    assert!(!with_backup.iter().any(is_warning), "{with_backup:#?}");
-    assert!(without_backup.iter().any(is_warning), "{without_backup:#?}");
+    let is_notice = |difference: &Difference| difference.text.contains("has no backup");
+    assert!(!with_backup.iter().any(is_notice), "{with_backup:#?}");
+    assert!(without_backup.iter().any(is_notice), "{without_backup:#?}");
+    assert!(!without_backup.iter().any(Difference::needs_consent), "{without_backup:#?}");
+}
+
+#[test]
+fn reusing_the_name_of_a_deleted_application_with_data_needs_consent_once() {
+    let mut world = world_after(Command::DeleteApplication);
+
+    let first = deploy(&mut world, DEFAULT, &manifest("", "", ""));
+    let second = deploy(&mut world, DEFAULT, &manifest("", "", ""));
+
+    let is_warning = |effect: &Difference| effect.needs_consent() && effect.text.contains("`pm app undelete hello`");
+    assert!(first.iter().any(is_warning), "{first:#?}");
+    assert!(!second.iter().any(Difference::needs_consent), "{second:#?}");
 }
 
 #[test]

@@ -1,17 +1,19 @@
 //! Changes that open access, revive a secret or leave data behind.
 
 use common::api::comparison::{Difference, Part, Risk};
+use common::id::VersionNumber;
 use common::instance::InstanceState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{FILESYSTEM, POSTGRES, server};
-use pacemaker_core::command::{AddCron, Command};
+use pacemaker_core::command::{AddCron, Command, PromoteVersion};
+use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::crons::views;
 use pacemaker_views::definition::previous_code;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit, type_name,
+    DEFAULT, PREVIEW, application, definition, deploy, edit, manifest, processes, requests, run, submit, type_name,
     world_offering, world_with,
 };
 use crate::crons::world::cron;
@@ -85,6 +87,8 @@ fn automatic_rollback_does_not_reopen_a_tcp_port() {
         world.run_for(10_000);
 
         assert_eq!(application(&world, DEFAULT).current == first, is_rolled_back);
+        let current = application(&world, DEFAULT).current_version().unwrap();
+        assert_eq!(current.held_rollback_reason.is_none(), is_rolled_back);
     }
 }
 
@@ -114,12 +118,47 @@ fn world_with_replaced_secret() -> World {
 }
 
 #[test]
-fn rollback_revives_a_replaced_secret() {
+fn rollback_of_just_the_replacement_revives_a_secret() {
     let mut world = world_with_replaced_secret();
 
     let comparison = run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
 
     assert_eq!(risks(&comparison), [(Risk::RevivesSecret, Part::Variable, "TOKEN")]);
+}
+
+#[test]
+fn rollback_to_other_code_keeps_a_replaced_secret() {
+    let mut world = world_with_replaced_secret();
+    let target = VersionTarget::new(application(&world, DEFAULT).id, VersionNumber(3));
+    let source = application(&world, DEFAULT).versions[&target.version].source.clone();
+
+    let comparison = run(&mut world, |_| Ok(Command::PromoteVersion(PromoteVersion(target))));
+
+    let after = definition(&world, DEFAULT);
+    assert_eq!(risks(&comparison), []);
+    assert!(comparison.iter().any(|effect| effect.text.contains("kept the current `TOKEN`")), "{comparison:#?}");
+    assert_eq!(after.variables["TOKEN"], Value::Secret(sealed(2)));
+    assert_eq!(after.code.unwrap().source, source);
+}
+
+#[test]
+fn setting_a_secret_to_its_earlier_value_needs_no_consent() {
+    let mut world = world_with_replaced_secret();
+
+    let comparison = run(&mut world, |_| Ok(requests::env(DEFAULT, "TOKEN", Some(Value::Secret(sealed(1))))));
+
+    assert_eq!(risks(&comparison), []);
+}
+
+#[test]
+fn deployment_of_a_preview_needs_no_consent() {
+    let mut world = world_with(&manifest("", "", ""));
+    run(&mut world, |world| requests::preview(world));
+    deploy(&mut world, PREVIEW, &manifest("", LOGIN, ""));
+
+    let comparison = deploy(&mut world, PREVIEW, &manifest("", "", ""));
+
+    assert_eq!(risks(&comparison), []);
 }
 
 #[test]

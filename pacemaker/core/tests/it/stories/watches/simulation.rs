@@ -140,8 +140,14 @@ impl Project {
     }
 
     fn want_fetch(&mut self, forge: Option<Forge>) {
-        let want =
-            WantFetch { application: self.application, pull_request: BRANCH, branch: None, is_closed: false, forge };
+        let want = WantFetch {
+            application: self.application,
+            pull_request: BRANCH,
+            branch: None,
+            is_closed: false,
+            has_consent: false,
+            forge,
+        };
         self.world.apply(&Command::WantFetch(want)).unwrap();
     }
 
