@@ -44,6 +44,8 @@ features! {
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         CompleteUndeletes: "undeleting an application with its accounts and buckets, or by its ID",
         StoppedPreviousReleases: "stopping the previous release, and starting it for a comparison",
+        KeptSecrets: "rollbacks that keep replaced secrets, or wait for consent",
+        ConfirmedFetches: "consent to the warnings of a deployment from a repository",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",

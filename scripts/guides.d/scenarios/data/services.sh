@@ -13,5 +13,5 @@ eval "$(block sh 2)"
 show 'pm service import'
 
 pm service rotate shop db
-show 'pm service detach'
+show 'pm service detach' --with --yes
 show 'pm service delete' --with --yes --until Deleting
