@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::air_gap::AirGapReport;
 use crate::application::image::ImageSpec;
 use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
-use crate::application::written::WrittenData;
+use crate::application::written::{RetainedData, WrittenData};
 use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
 use crate::fence::{AssignedFences, FenceReport};
 use crate::id::{
@@ -442,6 +442,9 @@ pub struct HeartReport {
     /// The state of its roles for data whose standby takes over by itself; none if it has no role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fences: Option<FenceReport>,
+    /// The data of removed instances that was not kept, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<RetainedData>,
     /// The node's observations of each air-gapped application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub air_gaps: BTreeMap<ApplicationId, AirGapReport>,

@@ -255,6 +255,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
         statistics: Arc::clone(&api.statistics),
     });
     duties.start(Autoscaling {
+        leader: api.leader.clone(),
         waker: api.one_offs.waker(),
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),

@@ -100,7 +100,7 @@ impl Connection {
             client: if output.is_json() && !session::is_mcp() {
                 access.client()?
             } else {
-                access.client()?.reporting_return_points(report_point)
+                access.client()?.reporting_notices(report_notice)
             },
             url: access.url,
             workspace,
@@ -359,12 +359,12 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }
 
-/// Prints a message about a point to return to, but only for the first point of each application. Returning to a later
-/// point would undo only a part of the command.
-fn report_point(text: &str) {
+/// Prints a message of the cluster once. Of the points to return to, it prints only the first of each application,
+/// because returning to a later point would undo only a part of the command.
+fn report_notice(text: &str) {
     static PRINTED_SUBJECTS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let subject = text.split_once("--restore").map_or(text, |(before, _)| before);
     if PRINTED_SUBJECTS.lock().is_ok_and(|mut printed| printed.insert(subject.to_owned())) {
-        crate::terminal::progress::write_stderr(&format!("protected: {text}"));
+        crate::terminal::progress::write_stderr(text);
     }
 }

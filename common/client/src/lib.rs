@@ -57,10 +57,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Calls `report` with each message of the cluster about a return point of a protected application.
+    /// Calls `report` with each message of the cluster about a return point, or about files that are kept first.
     #[must_use]
-    pub fn reporting_return_points(mut self, report: fn(&str)) -> Self {
-        self.transport.report_point = Some(report);
+    pub fn reporting_notices(mut self, report: fn(&str)) -> Self {
+        self.transport.report_notice = Some(report);
         self
     }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use common::api::cluster::READY;
 use common::api::protection::RETURN_POINT;
 use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, WATCH_SECONDS};
+use common::application::written::NOTICE_HEADER;
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use node::tls::Tls;
@@ -58,8 +59,8 @@ pub(crate) struct Transport {
     route: Route,
     /// Marked as sensitive, so that it is never printed. None for nodes, which present certificates.
     authorization: Option<HeaderValue>,
-    /// Tells the user about the return points that requests create.
-    pub(crate) report_point: Option<fn(&str)>,
+    /// Tells the user about the return points that requests create, and about the jobs that they wait for.
+    pub(crate) report_notice: Option<fn(&str)>,
     /// Set if pacemakers that are too old are refused.
     pub(crate) protocol_check: Option<ProtocolCheck>,
 }
@@ -96,7 +97,7 @@ impl Transport {
             None => Http::plain(endpoints)?,
         };
         let trust = authority.map_or(Trust::System, |authority| Trust::Authority(authority.into()));
-        Ok(Self { http, trust, route, authorization: Some(authorization), report_point: None, protocol_check: None })
+        Ok(Self { http, trust, route, authorization: Some(authorization), report_notice: None, protocol_check: None })
     }
 
     /// Authenticates with a node's certificate.
@@ -106,7 +107,7 @@ impl Transport {
             http: Http::for_node(tls)?,
             trust: Trust::Node(tls.clone()),
             authorization: None,
-            report_point: None,
+            report_notice: None,
             protocol_check: None,
         })
     }
@@ -118,7 +119,7 @@ impl Transport {
             http: Http::pinned(endpoints, authority)?,
             trust: Trust::Authority(authority.into()),
             authorization: None,
-            report_point: None,
+            report_notice: None,
             protocol_check: Some(ProtocolCheck::default()),
         })
     }
@@ -228,7 +229,7 @@ impl Transport {
                 }
                 Ok(response) => {
                     self.route.prefer(&candidate);
-                    self.report_return_points(&response);
+                    self.report_notices(&response);
                     return Ok(response);
                 }
                 // That a pacemaker is too old says more than that another one does not answer.
@@ -244,11 +245,13 @@ impl Transport {
         }
     }
 
-    /// Tells the user about the return points that an answer announces.
-    fn report_return_points(&self, response: &Response) {
-        let Some(report) = self.report_point else { return };
-        for text in response.headers().get_all(RETURN_POINT).iter().filter_map(|value| value.to_str().ok()) {
-            report(text);
+    /// Tells the user about the return points and the waits that an answer announces.
+    fn report_notices(&self, response: &Response) {
+        let Some(report) = self.report_notice else { return };
+        for (header, label) in [(RETURN_POINT, "protected"), (NOTICE_HEADER, "notice")] {
+            for text in response.headers().get_all(header).iter().filter_map(|value| value.to_str().ok()) {
+                report(&format!("{label}: {text}"));
+            }
         }
     }
 
@@ -314,7 +317,7 @@ impl Transport {
             None => request.send().await.map_err(|source| Error::broken(action, source))?,
         };
 
-        self.report_return_points(&response);
+        self.report_notices(&response);
         Ok(response)
     }
 
@@ -403,7 +406,7 @@ impl Transport {
         let response = loop {
             let response = self.send(action, method.clone(), path, policy, build).await?;
             // A conflict with `Retry-After` means that the pacemaker has waited a moment for the backups of a protected
-            // application, and they are not done yet.
+            // application, or for files to be kept, and that is not done yet.
             let should_retry =
                 response.status() == StatusCode::CONFLICT && response.headers().contains_key(RETRY_AFTER);
             if !should_retry {

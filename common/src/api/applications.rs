@@ -17,6 +17,7 @@ use super::settings::SettingChange;
 use super::upgrades::UpgradeView;
 use super::{CronRunView, Endpoint, FailingCron, Json, NoQuery};
 use crate::application::keep::KeptPath;
+use crate::application::written::SetAsideFiles;
 use crate::assignment::Usage;
 use crate::digest::Digest;
 use crate::forge::held::HeldCommit;
@@ -414,6 +415,9 @@ pub struct ApplicationView {
     /// application is requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub killed: Vec<KilledInstance>,
+    /// The data that replaced instances have left on their nodes. Only set when a single application is requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<SetAsideFiles>,
     /// The one-off commands and the commands of crons that are running.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<RunningCommand>,

@@ -68,6 +68,8 @@ codes! {
     CronNotFound = "cron_not_found",
     /// There is no such run of a cron.
     CronRunNotFound = "cron_run_not_found",
+    /// The files that the application has written are being kept, which must end before the change.
+    FilesPending = "files_pending",
     /// The caller lacks a role.
     Forbidden = "forbidden",
     /// The login is not valid.

@@ -28,6 +28,7 @@ use super::follow::Assignments;
 use crate::air_gap_records;
 use crate::crash_point::CrashPoint;
 use crate::instances::commands::EndedCommands;
+use crate::instances::keep::watch_unclaimed;
 use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::metrics::Metrics;
@@ -92,6 +93,7 @@ impl Reporter {
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
         let missing_programs = watch_programs(self.assignments.clone(), self.context.directories.clone());
+        let retained = watch_unclaimed(self.context.directories.clone());
 
         loop {
             tokio::select! {
@@ -137,6 +139,7 @@ impl Reporter {
                     system: self.system.borrow().clone(),
                     log_drains: self.log_drains.borrow().clone(),
                     fences: self.fences.borrow().clone(),
+                    retained: retained.borrow().clone(),
                     air_gaps: self.air_gap_reports(),
                     protocol: ProtocolVersion::CURRENT,
                 }),

@@ -8,7 +8,8 @@
 //! directories.
 //!
 //! `retained` holds the files of removed instances. `recover` prepares the files of earlier instances for that command,
-//! and fills the new volumes of images. `versions` compares the files of instances and of releases.
+//! and fills the new volumes of images. `versions` compares the files of instances and of releases. `unclaimed` lists
+//! the retained data that has not come back.
 //!
 //! `written` lists the files that are not kept, and `advice` chooses the paths that would keep them. `databases` and
 //! `user_data` find the files among them that a job keeps. `built_keys` hands keys from one build to the next.
@@ -23,6 +24,7 @@ mod names;
 pub(crate) mod record;
 pub(crate) mod recover;
 pub(crate) mod retained;
+mod unclaimed;
 mod user_data;
 pub(crate) mod versions;
 mod written;
@@ -48,6 +50,7 @@ pub(crate) use databases::{
 };
 pub(crate) use first_start::mark_started;
 pub(crate) use record::{has_stale_mounts, record_volumes, save_replaced, save_replaced_of_all};
+pub(crate) use unclaimed::watch_unclaimed;
 pub(crate) use user_data::written_data;
 
 /// One lock per application, so that its processes prepare their kept paths one after another.

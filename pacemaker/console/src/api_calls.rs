@@ -294,9 +294,11 @@ impl Visitor {
         loop {
             let request = self.json_request(endpoint, &names, body)?;
             match self.fetch(request).await {
-                // The API has already waited a moment for the backups.
+                // The API has already waited a moment for the backups, or for files to be kept.
                 Err(Refusal(problem, _))
-                    if problem.code == ProblemCode::ReturnPointPending && Instant::now() < deadline => {}
+                    if (problem.code == ProblemCode::ReturnPointPending
+                        || problem.code == ProblemCode::FilesPending)
+                        && Instant::now() < deadline => {}
                 outcome => {
                     let (_, response_body) = outcome?;
                     return read::<A>(&response_body);

@@ -15,12 +15,14 @@ use futures_util::future::join_all;
 use node::tls::wall_clock;
 use pacemaker_client::Waker;
 use pacemaker_core::State;
-use pacemaker_core::command::Command;
+use pacemaker_core::command::{Autoscale, Command};
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::kept_paths::has_reports_of;
 use pacemaker_views::scaling::autoscale::rule::{Demand, Scaler, ScalingDecision, WINDOW};
 use pacemaker_views::scaling::autoscale::{self, ScaledType};
 
 use super::runner::{AttemptOutcome, Duty};
+use crate::leader::Leader;
 use crate::monitoring::statistics::{MergedStatistics, StatisticsCollector, StatisticsRequest, point};
 
 /// The time between two decisions, and the longest wait for a `url`.
@@ -36,6 +38,7 @@ const MEMORY_MIN_BYTES: u64 = 32 << 20;
 #[derive(Clone, Debug)]
 pub(crate) struct Autoscaling {
     pub(crate) proposer: Proposer,
+    pub(crate) leader: Leader,
     pub(crate) replica: Arc<Replica>,
     pub(crate) statistics: Arc<StatisticsCollector>,
     pub(crate) waker: Waker,
@@ -84,17 +87,7 @@ impl Duty for Autoscaling {
             if let Some(command) =
                 self.replica.read(|state| autoscale::autoscale(state, scaled, quantity, reason, headroom))
             {
-                tracing::info!(
-                    application = %command.application,
-                    instance_type = %command.instance_type,
-                    quantity = command.quantity,
-                    reason = command.reason,
-                    "scaling an instance type"
-                );
-                // A failure is only logged, because the next round decides again.
-                if let outcome @ (Err(_) | Ok(Err(_))) = self.proposer.propose(Command::Autoscale(command)).await {
-                    tracing::debug!(?outcome, "could not scale an instance type");
-                }
+                self.scale(command).await;
             }
         }
 
@@ -103,6 +96,35 @@ impl Duty for Autoscaling {
 }
 
 impl Autoscaling {
+    /// Proposes a new quantity, or what its type's written files need first. A failure is only logged, because the next
+    /// round decides again.
+    async fn scale(&self, wanted: Autoscale) {
+        // This fails only if the leadership is lost, which also ends this duty.
+        let Ok(reports) = self.leader.local_reports().await else { return };
+        let application = wanted.application;
+        let command = self.replica.read(|state| {
+            // A new leader does not know yet what the instances have written.
+            let is_known = has_reports_of(state, application, &reports);
+            if is_known { autoscale::respecting_files(state, wanted, &reports) } else { None }
+        });
+        let Some(command) = command else { return };
+
+        if let Command::Autoscale(scaling) = &command {
+            tracing::info!(
+                %application,
+                instance_type = %scaling.instance_type,
+                quantity = scaling.quantity,
+                reason = scaling.reason,
+                "scaling an instance type"
+            );
+        } else {
+            tracing::info!(%application, "keeping written files before scaling an instance type");
+        }
+        if let outcome @ (Err(_) | Ok(Err(_))) = self.proposer.propose(command).await {
+            tracing::debug!(?outcome, "could not scale an instance type");
+        }
+    }
+
     async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
         let seconds = WINDOW.duration().as_secs();
         let subjects =

@@ -21,6 +21,7 @@ use pacemaker_views::applications::background::{finishing_workers, killed_instan
 use pacemaker_views::applications::view::{application_view, application_views};
 use pacemaker_views::cluster::outdated;
 use pacemaker_views::data::backups::failing::failing_backups;
+use pacemaker_views::kept_paths::set_aside::set_aside_files;
 use pacemaker_views::notifications::held::redacted_held_commit;
 use pacemaker_views::repositories::held;
 use pacemaker_views::routes::rules::are_routes_applied;
@@ -135,7 +136,9 @@ async fn add_reports(api: &Api, views: &mut [ApplicationView]) {
     };
 
     api.read(|state| {
+        let mut set_aside = set_aside_files(state, &node_reports);
         for view in &mut *views {
+            view.set_aside = set_aside.remove(&view.id).unwrap_or_default();
             view.killed = killed_instances(state, view.id, &node_reports);
             view.is_routing_pending = !are_routes_applied(state, view.id, &node_reports);
         }
@@ -208,7 +211,7 @@ async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStart
 async fn scale(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ScaleRequest>) -> ApiResult<ApplicationView> {
     let command =
         call.key.attach_to(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
-    api.propose(command).await?;
+    propose_checked(&api, command).await?;
     find_view(&api, &call.caller, call.path)
 }
 
@@ -236,5 +239,8 @@ async fn act_on_version(
         }
         VersionAction::Rollback => Command::RollbackTo(RollbackTo(target)),
     };
+    if action == VersionAction::Promote {
+        return job_started(&propose_checked(&api, call.key.attach_to(command)).await?, Vec::new());
+    }
     start_job(&api, call.key, command).await
 }

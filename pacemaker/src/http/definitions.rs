@@ -74,9 +74,7 @@ pub(super) async fn propose(api: &Api, key: IdempotencyKey, mut define: Define) 
     }
 
     define.cron_key = Some(cron_key()?);
-    let is_edit = matches!(define.operation, Operation::Edit | Operation::Update);
-    let command = key.attach_to(Command::Define(define));
-    if is_edit { propose_checked(api, command).await } else { api.propose(command).await }
+    propose_checked(api, key.attach_to(Command::Define(define))).await
 }
 
 /// The response to a change that may have started a job.

@@ -25,6 +25,7 @@ use crate::http::Api;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::written_files::propose_checked;
 
 /// The longest wait for routers to confirm a change. By then, a dead router no longer counts.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +89,7 @@ async fn set_weight(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Weight>) -
     let Weight { version, percent } = call.body;
     let target = VersionTarget::new(call.path, version);
     let command = Command::WeighVersion(WeighVersion { target, percent });
-    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
+    job_started(&propose_checked(&api, call.key.attach_to(command)).await?, Vec::new())
 }
 
 async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> ApiResult<EntryTicket> {

@@ -41,6 +41,7 @@ use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{IdempotencyKey, Path};
+use crate::http::written_files::propose_checked;
 use crate::services::{self, ImportTarget, Transfer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -239,7 +240,7 @@ async fn move_to(
     }
 
     let command = Command::MoveFiles(MoveFiles { application, service: service.clone(), node: call.body.node });
-    api.propose(call.key.attach_to(command)).await?;
+    propose_checked(&api, call.key.attach_to(command)).await?;
     last_files_order(&api, application, &service)
 }
 

@@ -1,27 +1,38 @@
-//! Refuses a change that would drop files without a decision. `pacemaker_views::definition::dropped_files` decides
-//! which files these are.
+//! Keeps written files before a change, or refuses the change. `pacemaker_views::definition::dropped_files` decides.
 
 pub(super) mod search;
 
+use std::time::Duration;
+
+use common::api::ProblemCode;
 use common::api::comparison::Difference;
-use common::application::written::FILES_NOT_KEPT;
+use common::application::keep::COST_NOTICE;
+use common::application::written::{FILES_NOT_KEPT, NOTICE_HEADER};
 use common::digest::Digest;
 use common::id::JobId;
 use futures_util::future::join_all;
+use http::HeaderName;
+use http::header::RETRY_AFTER;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, Outcome};
+use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_views::definition::baseline::apply_next;
-use pacemaker_views::definition::dropped_files::CheckedChange;
+use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
+use tokio::time::timeout;
 
 use self::search::{search_instances, written_data};
+use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::comparison::{is_dry_run, is_try_out, set_question};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::keep::check_space;
+
+/// The longest wait of one request for a job that keeps files. After a few seconds, clients try another pacemaker.
+const KEEPING_WAIT: Duration = Duration::from_secs(2);
 
 /// Adds the question about files to the comparison of a deployment, and refuses a request that confirms no comparison.
 /// [`Api::propose_job`] refuses a request that confirms a comparison without this question.
 pub(super) async fn check_deployment(api: &Api, command: &Command, confirms: Option<&Digest>) -> ApiResult<()> {
-    let question = Box::pin(find_question(api, command)).await;
+    let question = first_question(&Box::pin(decide_all(api, command)).await).cloned();
     let is_only_shown = is_dry_run() && !is_try_out();
 
     match question {
@@ -33,41 +44,105 @@ pub(super) async fn check_deployment(api: &Api, command: &Command, confirms: Opt
     }
 }
 
-/// Proposes a command, unless it needs a decision about files. Its request has no way to confirm a comparison, so its
-/// dry run is refused too, and no client asks in vain.
+/// Proposes a command, unless written files must be kept first or need a decision. Its request has no way to answer a
+/// question, so its dry run is refused too, and no client asks in vain.
 pub(super) async fn propose_checked(api: &Api, command: Command) -> ApiResult<Outcome> {
-    if let Some(question) = Box::pin(find_question(api, &command)).await {
-        return Err(refusal(&question));
+    if !is_dry_run() {
+        // The job that keeps the files may have begun a moment ago, through another pacemaker.
+        api.catch_up().await;
+    }
+
+    let decisions = Box::pin(decide_all(api, &command)).await;
+    if let Some(question) = first_question(&decisions) {
+        return Err(refusal(question));
+    }
+
+    if !is_dry_run() {
+        Box::pin(keep_first(api, decisions, &command)).await?;
     }
     Box::pin(api.propose(command)).await
 }
 
-/// The question about the files that the job of this command would drop, if there are any.
-async fn find_question(api: &Api, command: &Command) -> Option<Difference> {
-    let mut after = api.read(State::clone);
-    let known_jobs: Vec<JobId> = after.job_records().values().map(|record| record.job.id).collect();
+/// The decision for each application whose files a command endangers.
+async fn decide_all(api: &Api, command: &Command) -> Vec<FileDecision> {
+    let before = api.read(State::clone);
+    let mut after = before.clone();
     // The proposal reports a refusal.
-    let outcome = apply_next(&mut after, command, api.replica.now()).ok()?;
+    let Ok(outcome) = apply_next(&mut after, command, api.replica.now()) else {
+        return Vec::new();
+    };
 
-    let Outcome::Job { job, .. } = outcome else { return None };
-    // A repeated request gets the job that it has begun the first time.
-    if known_jobs.contains(&job) {
-        return None;
+    let changes = CheckedChange::of_command(&before, &after, command, &outcome);
+    let mut decisions = Vec::new();
+    for change in &changes {
+        decisions.push(decide(api, change));
     }
-    let change = CheckedChange::of_job(&after, job)?;
+    join_all(decisions).await
+}
 
-    // The nodes are asked, because their reports lack the files of the last seconds.
+/// Asks the nodes, because their reports lack the files of the last seconds.
+async fn decide(api: &Api, change: &CheckedChange<'_>) -> FileDecision {
+    let mut ids = Vec::new();
     let mut requests = Vec::new();
     for (id, node) in change.replaced_instances() {
+        ids.push(id);
         requests.push(written_data(api, id, node));
     }
-    let written = join_all(requests).await;
-    if written.iter().all(|data| data.irreplaceable.is_empty()) {
-        return None;
+    let responses = join_all(requests).await;
+    let written: WrittenByInstance = ids.into_iter().zip(responses).collect();
+    if !change.needs_search(&written) {
+        return FileDecision::Continue;
     }
 
-    let results = search_instances(api, change.searched_instances(), Some(&change.rule)).await;
-    change.question(&written, results)
+    let results = search_instances(api, change.searched_instances(), None).await;
+    change.decide(&written, results)
+}
+
+fn first_question(decisions: &[FileDecision]) -> Option<&Difference> {
+    decisions.iter().find_map(|decision| match decision {
+        FileDecision::Stop(question) => Some(question),
+        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::Wait(_) => None,
+    })
+}
+
+/// Begins the jobs that keep files before a command. If there are any, the client must repeat its request, even if they
+/// have ended, because they change what the request does.
+async fn keep_first(api: &Api, decisions: Vec<FileDecision>, command: &Command) -> ApiResult<()> {
+    let mut awaited = None;
+    for decision in decisions {
+        let job = match decision {
+            FileDecision::KeepFirst(keep) => begin_keeping(api, keep, command).await?,
+            FileDecision::Wait(job) => Some(job),
+            FileDecision::Continue | FileDecision::Stop(_) => None,
+        };
+        awaited = awaited.or(job);
+    }
+    let Some(job) = awaited else { return Ok(()) };
+
+    let has_ended = |state: &State| state.job(job).is_none_or(|job| job.state.is_final()).then_some(());
+    timeout(KEEPING_WAIT, api.replica.wait_for(has_ended)).await.unwrap_or_default();
+    Err(pending(job))
+}
+
+/// Keeps paths in the name of the author of `cause`.
+async fn begin_keeping(api: &Api, keep: KeepPaths, cause: &Command) -> ApiResult<Option<JobId>> {
+    check_space(api, keep.application).await?;
+
+    let author = if let Command::Once(once) = cause { once.by.clone() } else { None };
+    let key = random_key().ok_or_else(|| Failure::unavailable("not_ready", "Could not generate random bytes."))?;
+    let command = Command::KeepPaths(keep).with_key(key).with_author(author);
+    // This is not a part of the request's comparison, and loses nothing that would need consent.
+    let outcome = api.proposer.propose(command).await??;
+    Ok(if let Outcome::Job { job, .. } = outcome { Some(job) } else { None })
+}
+
+/// The refusal that makes a client print its text, and repeat the request.
+fn pending(job: JobId) -> Failure {
+    let text = format!("waiting for job {job}, because written files are kept first; from then on, {COST_NOTICE}");
+    let detail = format!("The cluster is {text}. Repeat the request.");
+    Failure::conflict(ProblemCode::FilesPending.as_str(), "The request was not carried out yet.", detail)
+        .with_header(RETRY_AFTER, 0)
+        .with_text_header(HeaderName::from_static(NOTICE_HEADER), &text)
 }
 
 fn refusal(question: &Difference) -> Failure {

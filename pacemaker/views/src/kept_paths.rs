@@ -1,5 +1,6 @@
 //! Kept paths (`application.keep`, `pm keep`): what hearts are told to keep, and the new paths that they report.
 
+pub mod set_aside;
 pub mod written;
 
 use std::collections::BTreeSet;

@@ -4,7 +4,7 @@
 //! `alerts` finds them in the state, `figures` in the statistics, and `held` in repositories. `endings` decides whether
 //! a problem is over.
 
-mod alert;
+pub(crate) mod alert;
 pub mod alerts;
 pub mod channels;
 pub mod endings;

@@ -6,11 +6,10 @@ use clap::Args;
 use common::api::keep::{CHANGE, KeepRequest};
 use common::api::{ApplicationView, InstanceView};
 use common::application::keep::{self, COST_NOTICE};
-use common::application::written::UNLINKABLE_NOTE;
+use common::application::written::{UNLINKABLE_NOTE, path_argument};
 use common::id::{ApplicationName, InstanceId, NodeId};
 use common::manifest::Notice;
 use common::size::ByteSize;
-use common::text::shell_word;
 use host::printable;
 use serde_json::json;
 
@@ -139,6 +138,12 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     )
 }
 
+/// A line for `pm status` for each replaced instance whose data was set aside.
+pub(crate) fn set_aside_files(view: &ApplicationView) -> String {
+    let application = application_argument(view);
+    view.set_aside.iter().map(|files| printable(&files.describe(&application)) + "\n").collect()
+}
+
 /// Warns if the application has written files that no backup contains, because they are not kept.
 pub(crate) fn warn_that_backups_lack_files(connection: &Connection, view: &ApplicationView) {
     if let Some(UnkeptFiles { application, list, command }) = describe_unkept_files(view, None) {
@@ -204,10 +209,7 @@ fn describe_unkept_files(view: &ApplicationView, node: Option<NodeId>) -> Option
             format!("{size} to `{path}`{note}")
         })
         .collect();
-    let paths: Vec<String> = sizes
-        .keys()
-        .map(|path| if path.starts_with('-') { shell_word(&format!("./{path}")) } else { shell_word(path) })
-        .collect();
+    let paths: Vec<String> = sizes.keys().map(|path| path_argument(path)).collect();
     let command = format!("pm keep {} {}", application_argument(view), paths.join(" "));
     Some(UnkeptFiles {
         application: view.name.clone(),

@@ -21,7 +21,7 @@ use serde::Serialize;
 use self::problems::ProblemList;
 use super::install::catalog::CatalogArguments;
 use super::install::describe_updates;
-use super::keep::unkept_files;
+use super::keep::{set_aside_files, unkept_files};
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::system::now;
@@ -315,6 +315,7 @@ fn detail(view: &ApplicationView, problems: &ProblemList, last_output: &[String]
     text.extend(view.routing.iter().map(|line| format!("{}\n", printable(line))));
     text.extend(background_work(view).into_iter().map(|line| line + "\n"));
     text.push_str(&killed_processes(view));
+    text.push_str(&set_aside_files(view));
     text.push_str(&unkept_files(view));
     for line in last_output {
         text.push_str(&printable(line));
@@ -408,6 +409,7 @@ mod tests {
             warm: None,
             finishing: Vec::new(),
             killed: Vec::new(),
+            set_aside: Vec::new(),
             commands: Vec::new(),
             cron_commands: Vec::new(),
             is_routing_pending: false,

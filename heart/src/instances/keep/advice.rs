@@ -8,7 +8,7 @@ use common::application::keep::{KeptPath, UnkeptFiles};
 
 use super::contents::is_guard;
 use super::generated::is_build_output;
-use super::names::{DATA_DIRECTORIES, is_code, is_database, is_one_of, is_transient};
+use super::names::{DATA_DIRECTORIES, is_code, is_database, is_one_of, is_transient, is_upload};
 use super::written::{is_new, start_of, written_since};
 use crate::machine::directories::WorkDirectory;
 
@@ -21,22 +21,19 @@ const CODE_DEPTH_MAX: u32 = 8;
 /// The most paths that are reported for an instance, which every report repeats.
 pub(super) const REPORTED_MAX: usize = 5;
 
-/// The paths to which a running instance has written, the largest first. Its `data_paths` are listed separately,
-/// because a job may keep only these, and before the others, so that no cache displaces them. Blocks.
+/// The paths to which a running instance has written, the largest first, without caches, logs and sessions. Its
+/// `data_paths` are listed separately and before the others, because a job may keep only these. Blocks.
 pub(crate) fn unkept_files(directory: &WorkDirectory, data_paths: &[KeptPath]) -> Vec<UnkeptFiles> {
     let mut sizes = BTreeMap::<PathBuf, u64>::new();
     let mut checked = BTreeMap::new();
     for (file, bytes) in written_since(directory, start_of(directory)) {
-        let is_compiled_template = is_code(&file) && is_transient(&file);
-        if is_compiled_template {
+        let data_path = data_paths.iter().map(KeptPath::relative).find(|path| file.starts_with(path));
+        // Users may store a document in a folder with any name.
+        if data_path.is_none() && is_transient(&file) && !is_upload(&file) {
             continue;
         }
 
-        let path = data_paths
-            .iter()
-            .map(KeptPath::relative)
-            .find(|path| file.starts_with(path))
-            .map_or_else(|| path_to_keep(directory, &file, &mut checked), PathBuf::from);
+        let path = data_path.map_or_else(|| path_to_keep(directory, &file, &mut checked), PathBuf::from);
         *sizes.entry(path).or_default() += bytes;
     }
 

@@ -39,7 +39,7 @@ pub(super) static RECOVERY_COUNT: Mutex<usize> = Mutex::new(0);
 pub(super) struct RetainedInstance {
     pub(super) application: ApplicationId,
     pub(super) instance_type: Option<InstanceTypeName>,
-    removed: SystemTime,
+    pub(super) removed: SystemTime,
     bytes: u64,
     /// The instance's databases and keys. They are recorded before the removal, because finding them needs the
     /// release's files.
@@ -47,7 +47,7 @@ pub(super) struct RetainedInstance {
     data_paths: Vec<KeptPath>,
     /// Its settings, uploads and records, which are recorded early for the same reason.
     #[serde(default)]
-    written: WrittenData,
+    pub(super) written: WrittenData,
 }
 
 impl RetainedInstance {

@@ -10,6 +10,7 @@ use common::id::{ApplicationId, InstanceId};
 use super::record::KeepRecord;
 use super::recover::{FileWriter, Recovery};
 use super::retained::{retain, search, search_written};
+use super::unclaimed::list_unclaimed;
 use super::versions::{hidden_files, written_versions};
 use super::{
     data_paths, has_stale_mounts, mark_started, misplaced_paths, new_databases, save_replaced, save_replaced_of_all,
@@ -295,6 +296,55 @@ fn caches_logs_and_sessions_are_neither_kept_nor_need_a_decision() {
     let directory = started(instance(root.path(), &shipped, &written.map(|file| (file, "x"))));
 
     assert_eq!(decisions(&directory), ["", ""]);
+    assert!(written_data(&directory, &[]).unrecognized.is_empty());
+}
+
+#[test]
+fn sessions_are_not_advised() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [("flask_session/4f2a", "x"), ("storage/logs/today.txt", "x")];
+
+    let directory = instance(root.path(), &[], &written);
+
+    assert!(advice(&directory).is_empty());
+}
+
+#[test]
+fn file_next_to_a_database_is_kept_without_a_question_about_their_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [("db/shop.db", DATABASE), ("db/token.db", "4f2a")];
+
+    let directory = started(instance(root.path(), &[("db/sample.db", "sample")], &written));
+
+    assert_eq!(decisions(&directory), ["`db/token.db`", "`db/shop.db`"]);
+}
+
+#[test]
+fn file_is_named_for_a_directory_that_needs_a_decision_and_for_an_unknown_format() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [("data/orders.json", "[]"), ("invoices/1", "x")];
+    let directory = started(instance(root.path(), &[("data/countries.json", "[]")], &written));
+
+    let data = written_data(&directory, &[]);
+
+    assert_eq!(data.examples, ["data/orders.json"]);
+    assert!(data.may_have_data_at("invoices"), "{data:?}");
+}
+
+#[test]
+fn data_of_a_removed_instance_is_listed_until_it_is_carried_over() {
+    let root = tempfile::tempdir().unwrap();
+    let directories = Directories::new(root.path().to_owned());
+    let id = InstanceId(7);
+    started(instance(directories.instance(id).root(), &[("index.php", PAGE)], &[("config.php", "x")]));
+    retain(&directories, ApplicationId(1), id, None).unwrap();
+
+    let listed = list_unclaimed(&directories);
+    let retained = WorkDirectory::at(directories.retained().join("7"));
+    KeepRecord::record_carried(&retained, vec![kept("config.php")]).unwrap();
+
+    assert_eq!((listed[0].instance, describe(&listed[0].paths).as_str()), (id, "`config.php`"));
+    assert!(list_unclaimed(&directories).is_empty());
 }
 
 #[test]

@@ -78,6 +78,14 @@ impl WrittenFile {
     fn is_irreplaceable(&self) -> bool {
         self.is_late && !names::may_be_cache_entry(&self.path)
     }
+
+    /// True if nothing suggests that a program can make it again.
+    fn may_be_data(&self) -> bool {
+        let path = self.path.as_path();
+        let is_rendered = is_code(path) || is_one_of(path.extension(), &RENDERED_EXTENSIONS);
+        let is_replaceable = is_rendered || is_generated(path) || names::is_transient(path);
+        self.is_irreplaceable() && self.is_new && !self.is_empty && !is_replaceable
+    }
 }
 
 /// The reason why a file is of value.
@@ -104,6 +112,8 @@ struct DataSearch<'a> {
     gitignore: GitIgnoreFiles,
     /// The directories that are not kept as a whole, because they contain a cache, or a kept file of an image.
     mixed_directories: BTreeSet<PathBuf>,
+    /// The directories above the paths that are kept, or have databases or keys. Other files there count one by one.
+    shared_directories: BTreeSet<PathBuf>,
     /// The results of [`target_at`], which searches a whole directory.
     checked: BTreeMap<Ancestor, Option<KeepTarget>>,
     /// The files without a directory to keep, by their directory.
@@ -111,6 +121,9 @@ struct DataSearch<'a> {
     keepable: BTreeSet<PathBuf>,
     irreplaceable: BTreeSet<PathBuf>,
     unlinkable: BTreeSet<PathBuf>,
+    /// The files that make paths irreplaceable.
+    irreplaceable_files: BTreeSet<PathBuf>,
+    unrecognized: BTreeSet<PathBuf>,
 }
 
 impl<'a> DataSearch<'a> {
@@ -125,17 +138,21 @@ impl<'a> DataSearch<'a> {
         // Listing the entries has logged a damaged record.
         let kept_paths = KeepRecord::read(directory).map(|record| record.paths).unwrap_or_default();
         let image_files = kept_paths.iter().filter(|path| path.is_in_image()).map(KeptPath::relative);
+        let data_files = kept_paths.iter().chain(data_paths).map(KeptPath::relative);
 
         Self {
             directory,
             data_paths,
             gitignore: GitIgnoreFiles::default(),
             mixed_directories: caches.chain(image_files).flat_map(Path::ancestors).map(Path::to_owned).collect(),
+            shared_directories: data_files.flat_map(Path::ancestors).map(Path::to_owned).collect(),
             checked: BTreeMap::new(),
             single_files: BTreeMap::new(),
             keepable: BTreeSet::new(),
             irreplaceable: BTreeSet::new(),
             unlinkable: BTreeSet::new(),
+            irreplaceable_files: BTreeSet::new(),
+            unrecognized: BTreeSet::new(),
         }
     }
 
@@ -144,11 +161,21 @@ impl<'a> DataSearch<'a> {
         if let Some(data_path) = data_paths.iter().find(|data_path| file.path.starts_with(data_path.relative())) {
             if file.is_late && !file.is_empty && !names::is_transient(&file.path) {
                 self.irreplaceable.insert(data_path.relative().to_owned());
+                self.irreplaceable_files.insert(file.path);
             }
             return;
         }
 
-        let Some(kind) = self.kind_of(&file) else { return };
+        let Some(kind) = self.kind_of(&file) else {
+            if file.may_be_data() {
+                self.unrecognized.insert(file.path);
+            }
+            return;
+        };
+        if file.is_irreplaceable() {
+            self.irreplaceable_files.insert(file.path.clone());
+        }
+
         let path = match self.target_of(&file, kind) {
             Some(KeepTarget::Safe(path)) => {
                 self.keepable.insert(path.clone());
@@ -229,6 +256,9 @@ impl<'a> DataSearch<'a> {
             }
             _ if !file.is_new => Some(KeepTarget::Unsafe(path)),
             (FileKind::Settings, _) => Some(KeepTarget::Safe(path)),
+            (FileKind::Data, Some(KeepTarget::Unsafe(directory))) if self.shared_directories.contains(&directory) => {
+                None
+            }
             (FileKind::Data, directory) => directory,
         }
     }
@@ -287,7 +317,21 @@ impl<'a> DataSearch<'a> {
         let mut unlinkable = outermost_paths(self.directory, &self.unlinkable);
         unlinkable.truncate(LISTED_MAX);
 
-        WrittenData { keepable, irreplaceable, unlinkable }
+        let examples = irreplaceable.iter().filter_map(|path| self.example_in(path.relative())).collect();
+        let unrecognized = self.unrecognized.iter().filter_map(|file| self.name_of(file)).take(LISTED_MAX).collect();
+
+        WrittenData { keepable, irreplaceable, unlinkable, examples, unrecognized }
+    }
+
+    /// The first irreplaceable file below a path; none if the path is itself a file.
+    fn example_in(&self, path: &Path) -> Option<String> {
+        let file = self.irreplaceable_files.iter().find(|file| file.starts_with(path) && file.as_path() != path)?;
+        self.name_of(file)
+    }
+
+    /// A file as messages name it.
+    fn name_of(&self, file: &Path) -> Option<String> {
+        kept_path(self.directory, file).map(|path| path.to_string())
     }
 }
 

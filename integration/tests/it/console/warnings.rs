@@ -11,10 +11,9 @@ use crate::support::pm_line;
 
 /// The forms whose changes have a warning here, with their fields: they replace an instance that has written a file,
 /// revive a secret, or open access.
-const WARNED: [(&str, &str); 11] = [
+const WARNED: [(&str, &str); 10] = [
     ("restart", ""),
     ("versions/2/rollback", ""),
-    ("code-rollback", "release=1"),
     ("versions/1/promote", ""),
     ("rebuild", "promote=true"),
     ("variables", "name=A&value=1"),
@@ -26,7 +25,8 @@ const WARNED: [(&str, &str); 11] = [
 ];
 
 /// The other forms whose changes the cluster compares. A request for a review shows that they take the same path.
-const OTHERS: [(&str, &str); 16] = [
+const OTHERS: [(&str, &str); 17] = [
+    ("code-rollback", "release=1"),
     ("scale", "instance_type=web&quantity=2"),
     ("stop", ""),
     ("weight", "version=2&percent=10"),

@@ -139,16 +139,16 @@ async fn late_database_survives_sleep_and_a_change_during_sleep() -> Result<()> 
 }
 
 #[tokio::test]
-async fn scaling_to_zero_names_the_command_that_brings_a_late_database_back() -> Result<()> {
+async fn scaling_to_zero_keeps_a_late_database_first() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = cluster_with_late_database().await?;
     create_database(&dev).await?;
 
-    let warning = pm_line(&dev, "scale shop web=0").await?.stderr;
+    let notice = pm_line(&dev, "scale shop web=0").await?.stderr;
     pm_line(&dev, "scale shop web=1").await?;
-    pm_line(&dev, "keep shop notes.data").await?;
 
-    assert_has(&warning, &["`pm keep shop notes.data`"]);
+    assert_has(&notice, &["written files are kept first"]);
+    assert_has(&pm_line(&dev, "keep shop").await?.stdout, &["`notes.data`"]);
     expect_database(&dev).await?;
     dev.mark_passed();
     Ok(())

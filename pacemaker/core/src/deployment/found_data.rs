@@ -65,7 +65,7 @@ pub struct FoundData {
     /// The next version, with these paths.
     pub(crate) version: Version,
     /// The instances that have the files.
-    pub(crate) writers: Vec<SearchResult>,
+    pub writers: Vec<SearchResult>,
 }
 
 /// The paths that a switch to `next` begins to keep, that version with these paths, and the instances that have the
@@ -74,13 +74,22 @@ pub fn found_data(
     state: &State,
     application: &Application,
     next: &Version,
-    mut writers: Vec<SearchResult>,
+    writers: Vec<SearchResult>,
 ) -> Option<FoundData> {
     let is_replaced = application.current != Some(next.number);
     if !is_replaced || !kept_paths::keeps_found_data(state, application, application.current_version()?, next) {
         return None;
     }
+    keepable_data(state, application, next, writers)
+}
 
+/// Like [`found_data`], but `next` may be the current version, if a release is going to repeat it.
+pub fn keepable_data(
+    state: &State,
+    application: &Application,
+    next: &Version,
+    mut writers: Vec<SearchResult>,
+) -> Option<FoundData> {
     writers.retain(|(.., paths)| paths.as_ref().is_some_and(|paths| !paths.is_empty()));
     let (_, node, _) = *writers.first()?;
     writers.retain(|(_, writer_node, _)| *writer_node == node);

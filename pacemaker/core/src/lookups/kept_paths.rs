@@ -1,6 +1,5 @@
 //! Finds the instances whose files are carried over to new kept paths, or are searched for data to keep.
 
-use common::application::written::{KEEP, WARN, WRITTEN_FILES};
 use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;
 use common::protocol::Feature;
@@ -11,6 +10,9 @@ use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::Value;
 use crate::replay::ReplayRule;
 use crate::state::State;
+
+/// The variable by which an application chose the rule for written files in the logs of format 7.
+const FORMAT_7_CHOICE: &str = "PAASMAKER_WRITTEN_FILES";
 
 /// Refuses new kept paths on a node where none of the instances runs whose files would be carried over.
 pub(crate) fn check_writers(
@@ -75,19 +77,18 @@ pub fn keeps_found_data(state: &State, application: &Application, current: &Vers
 
 /// True if a switch between two versions follows [the rule](common::application::written) for written files.
 pub fn keeps_written_files(state: &State, application: &Application, current: &Version, next: &Version) -> bool {
-    let is_chosen = |version: &Version| match variable_of(version, WRITTEN_FILES)?.trim() {
-        value if value.eq_ignore_ascii_case(KEEP) => Some(true),
-        value if value.eq_ignore_ascii_case(WARN) => Some(false),
-        _ => None,
-    };
-
     if state.supports(Feature::OnePlan) {
-        return application.serves.is_none() && is_chosen(next).unwrap_or(true);
+        return application.serves.is_none();
     }
     if !state.follows(ReplayRule::WrittenFiles) {
         return false;
     }
 
+    let is_chosen = |version: &Version| match variable_of(version, FORMAT_7_CHOICE)?.trim() {
+        value if value.eq_ignore_ascii_case("keep") => Some(true),
+        value if value.eq_ignore_ascii_case("warn") => Some(false),
+        _ => None,
+    };
     let is_default = |version: &Version| plans::had_fourth_generation(&version.spec);
     // Files that were written under the rule still get it if the next version does not say, as after a rollback.
     let had_rule = is_chosen(current).unwrap_or_else(|| is_default(current));

@@ -14,6 +14,7 @@ use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::notifications::{self, incidents};
 use pacemaker_core::records::users::Scope;
 use pacemaker_raft::{Proposer, Replica};
+use pacemaker_views::kept_paths::set_aside::set_aside_alerts;
 use pacemaker_views::log_drains::has_log_drains;
 use pacemaker_views::notifications::figures::{self, disk_forecast, forecast_cause};
 use pacemaker_views::notifications::{alerts, endings, reminder};
@@ -169,7 +170,8 @@ impl Sources {
             let (machine_alerts, (traffic_alerts, served), drain_alerts) =
                 tokio::join!(self.machine_alerts(), self.traffic_alerts(), self.log_drain_alerts());
             let image_alerts = self.replica.read(|state| self.image_updates.alerts(state));
-            monitor.check_alerts = [machine_alerts, traffic_alerts, drain_alerts, image_alerts].concat();
+            let file_alerts = self.file_alerts().await;
+            monitor.check_alerts = [machine_alerts, traffic_alerts, drain_alerts, image_alerts, file_alerts].concat();
             monitor.served = served;
             monitor.next_check = Some(Instant::now() + CHECK_INTERVAL);
         }
@@ -203,6 +205,13 @@ impl Sources {
             alerts.extend(reports.and_then(|reports| reminder::outdated_alert(state, &reports, now)));
             alerts
         })
+    }
+
+    /// The alerts about written files that were set aside.
+    async fn file_alerts(&self) -> Vec<Alert> {
+        // This fails only if the leadership is lost, which also ends this duty.
+        let reports = self.leader.local_reports().await.unwrap_or_default();
+        self.replica.read(|state| set_aside_alerts(state, &reports))
     }
 
     async fn log_drain_alerts(&self) -> Vec<Alert> {

@@ -27,6 +27,7 @@ use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 use crate::http::protocol::protocol_of;
+use crate::http::written_files::propose_checked;
 
 /// A node is silent after three missed reports.
 const SILENT_AFTER: Span = Span(3 * REPORT_INTERVAL.0);
@@ -86,7 +87,7 @@ fn certificate_expires(api: &Api, node: NodeId) -> Option<Timestamp> {
 
 async fn drain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::DrainNode(DrainNode { node: call.path });
-    api.submit(call.key.attach_to(command)).await
+    propose_checked(&api, call.key.attach_to(command)).await.map(drop)
 }
 
 async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {

@@ -110,6 +110,7 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
         // These depend on the time and on the reports of nodes, so the caller adds them.
         finishing: Vec::new(),
         killed: Vec::new(),
+        set_aside: Vec::new(),
         is_routing_pending: false,
     })
 }

@@ -1,152 +1,349 @@
-//! Finds the files that a change would drop although no user has decided that.
+//! Decides what becomes of written files in a change that would drop them, or start another instance without them.
 //!
-//! Only requests to deploy, to restart and to change settings are checked. A rollback, a drain or a failover must not
-//! wait for a person, and `pm keep` is one of the two decisions.
+//! ```text
+//! command ─► CheckedChange::of_command ─► the nodes are asked ─► decide: continue, keep first, wait, or stop
+//! ```
+//! A job that replaces instances keeps the files itself. Any other change waits for a release that keeps them.
+//! Rollbacks, failovers and shutdowns are not checked, because they must not wait for a person. `kept_paths::set_aside`
+//! announces the files that they leave behind.
 
-use std::collections::BTreeSet;
+mod question;
 
-use common::api::comparison::{Difference, Part, Risk};
-use common::application::keep::{COST_NOTICE, KeptPath};
-use common::application::written::{DISPOSABLE_PATHS, FILES_NOT_KEPT, KEEP, WRITTEN_FILES, WrittenData};
-use common::id::{InstanceId, JobId, NodeId};
-use common::job::StepName;
-use common::text::shell_word;
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::api::comparison::Difference;
+use common::application::keep::KeptPath;
+use common::application::written::WrittenData;
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, JobId, NodeId};
+use common::job::{JobKind, StepName};
 use pacemaker_core::State;
-use pacemaker_core::deployment::found_data::{SearchResult, found_data};
-use pacemaker_core::lookups::{kept_paths, previews, releases, scopes};
+use pacemaker_core::command::{Command, Define, KeepPaths, MoveFiles, Outcome};
+use pacemaker_core::definition::define::Operation;
+use pacemaker_core::deployment::found_data::{FoundData, SearchResult, keepable_data};
+use pacemaker_core::lookups::{kept_paths, previews, releases};
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::records::users::Scope;
+use pacemaker_core::records::definitions::DataSource;
+use pacemaker_core::records::instances::Instance;
 
-use crate::definition::risks::argument;
-use crate::kept_paths::written::WrittenFilesRule;
+use crate::kept_paths::written::{WrittenFilesRule, was_kept};
 
-/// A change that needs a decision about the files that it does not keep.
+/// What must happen to the written files before a change.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FileDecision {
+    /// No data is at stake, or the change's own job keeps it.
+    Continue,
+    /// This command keeps the data, with one restart. The change follows when its job has ended.
+    KeepFirst(KeepPaths),
+    /// The change is decided again when this job has ended.
+    Wait(JobId),
+    /// A user must answer this question, by keeping the files or declaring them disposable.
+    Stop(Difference),
+}
+
+/// The data that each instance has written.
+pub type WrittenByInstance = BTreeMap<InstanceId, WrittenData>;
+
+/// The ways in which a change endangers written files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Danger {
+    /// A job replaces the instances by those of another release.
+    Switch,
+    /// More instances start, each with its own files.
+    Growth,
+    /// Instances are removed, or replaced on another node.
+    Removal,
+    /// The application is copied with only the files that it keeps.
+    Publication,
+    /// Another release gets a share of the visitors. Releases that keep files cannot run side by side.
+    SharedTraffic,
+}
+
+/// A change of one application that needs a decision about the files that it does not keep.
 #[derive(Debug)]
 pub struct CheckedChange<'a> {
-    /// A copy of the state, in which the change's job has just begun.
-    after: &'a State,
+    /// The state before the change. For a switch, it is a copy in which the job has just begun.
+    state: &'a State,
     application: &'a Application,
     current: &'a Version,
+    /// The current version, unless the change is a switch.
     next: &'a Version,
-    /// The rule that its job will follow.
-    pub rule: WrittenFilesRule,
+    rule: WrittenFilesRule,
+    danger: Danger,
+    /// The instances whose files are at stake even if nothing is restarted.
+    affected: BTreeSet<InstanceId>,
 }
 
 impl<'a> CheckedChange<'a> {
-    /// None if the job replaces no instances, or only warns about their files. The files of a preview are disposable.
-    pub fn of_job(after: &'a State, id: JobId) -> Option<Self> {
+    /// The changes that a command makes. `after` is a copy of the state to which it has been applied with `outcome`.
+    pub fn of_command(before: &'a State, after: &'a State, command: &Command, outcome: &Outcome) -> Vec<Self> {
+        if let Command::Once(once) = command {
+            return Self::of_command(before, after, &once.command, outcome);
+        }
+
+        let mut changes = Vec::new();
+        if let Outcome::Job { job, .. } = outcome {
+            // A repeated request gets the job that it has begun the first time.
+            if before.job(*job).is_some() {
+                return changes;
+            }
+            // A change of settings counts as a rollback if it leads back to earlier code, but it is not urgent.
+            let is_edit = matches!(command, Command::Define(Define { operation: Operation::Edit, .. }));
+            if is_edit || after.job(*job).is_some_and(|job| job.kind != JobKind::Rollback) {
+                changes.extend(Self::of_job(after, *job));
+            }
+        }
+
+        if let Command::Define(Define { operation: Operation::Transfer(DataSource::Published(id)), .. }) = command {
+            changes.extend(Self::of_instances(before, *id, Danger::Publication, &|_| true));
+        } else if changes.is_empty() {
+            changes = Self::without_switch(before, command, outcome);
+        }
+        changes
+    }
+
+    /// The changes of a command that leaves the current releases in place.
+    fn without_switch(state: &'a State, command: &Command, outcome: &Outcome) -> Vec<Self> {
+        if let Command::DrainNode(drain) = command {
+            return Self::of_drain(state, drain.node);
+        }
+
+        let change = if let Command::Scale(scale) = command {
+            Self::of_scaling(state, scale.application, &scale.quantities)
+        } else if let Command::Define(define) = command
+            && !matches!(outcome, Outcome::Job { .. })
+            && let Some(application) = state.deployed_to(&define.workspace, &define.application)
+        {
+            Self::of_scaling(state, application.id, &define.wanted.quantities)
+        } else if let Command::WeighVersion(weight) = command
+            && weight.percent > 0
+        {
+            Self::of_instances(state, weight.target.application, Danger::SharedTraffic, &|_| true)
+        } else if let Command::MoveFiles(moved) = command {
+            Self::of_move(state, moved)
+        } else {
+            None
+        };
+        Vec::from_iter(change)
+    }
+
+    /// None if the job replaces no instances.
+    fn of_job(after: &'a State, id: JobId) -> Option<Self> {
         let job = after.job(id)?;
-        let application = after.applications().get(&job.application)?;
-        let is_promoted = job.steps.iter().any(|step| step.name == StepName::Promote);
-        if !is_promoted || previews::preview_source(after, application).is_some() {
+        if !job.steps.iter().any(|step| step.name == StepName::Promote) {
             return None;
         }
 
-        Some(Self {
-            after,
-            application,
-            current: application.current_version()?,
-            next: application.versions.get(&job.version_number)?,
-            rule: WrittenFilesRule::of_job(after, id)?,
-        })
+        let change = Self::new(after, job.application, Danger::Switch)?;
+        let next = change.application.versions.get(&job.version_number)?;
+        Some(Self { next, rule: WrittenFilesRule::of_job(after, id)?, ..change })
     }
 
-    /// The instances whose files the job may keep.
+    /// None if the quantities stay as they are.
+    pub fn of_scaling(
+        state: &'a State,
+        id: ApplicationId,
+        quantities: &BTreeMap<InstanceTypeName, u32>,
+    ) -> Option<Self> {
+        let current = state.current_version_of(id)?;
+        let mut changed = quantities.clone();
+        changed.retain(|name, quantity| current.quantity(name) != *quantity);
+        if changed.is_empty() {
+            return None;
+        }
+
+        let adds_instances = changed.iter().any(|(name, quantity)| *quantity > current.quantity(name));
+        let danger = if adds_instances { Danger::Growth } else { Danger::Removal };
+        Self::of_instances(state, id, danger, &|instance| changed.contains_key(&instance.instance_type))
+    }
+
+    /// None for the move of a database server, because instances follow only their own directories.
+    fn of_move(state: &'a State, command: &MoveFiles) -> Option<Self> {
+        let current = state.current_version_of(command.application)?;
+        if !current.directories().any(|directory| directory.name == command.service) {
+            return None;
+        }
+        Self::of_instances(state, command.application, Danger::Removal, &|_| true)
+    }
+
+    /// A change for each application with instances on a node, unless they have nowhere to go.
+    fn of_drain(state: &'a State, node: NodeId) -> Vec<Self> {
+        let has_other_node =
+            state.node_records().values().any(|other| other.node.id != node && other.takes_instances());
+        if !has_other_node || state.is_draining(node) {
+            return Vec::new();
+        }
+
+        state
+            .applications()
+            .values()
+            .filter_map(|application| {
+                Self::of_instances(state, application.id, Danger::Removal, &|instance| instance.node == node)
+            })
+            .filter(|change| !change.affected.is_empty())
+            .collect()
+    }
+
+    fn of_instances(
+        state: &'a State,
+        id: ApplicationId,
+        danger: Danger,
+        is_affected: &dyn Fn(&Instance) -> bool,
+    ) -> Option<Self> {
+        let change = Self::new(state, id, danger)?;
+        let affected = state
+            .instances_of(change.current)
+            .filter(|instance| is_affected(instance))
+            .map(|instance| instance.id)
+            .collect();
+        Some(Self { affected, ..change })
+    }
+
+    /// None for a managed server, and for a preview, whose files are disposable.
+    fn new(state: &'a State, id: ApplicationId, danger: Danger) -> Option<Self> {
+        let application = state.applications().get(&id)?;
+        let current = application.current_version()?;
+        if previews::preview_source(state, application).is_some() {
+            return None;
+        }
+
+        let rule = WrittenFilesRule::between(state, application, current, current)?;
+        Some(Self { state, application, current, next: current, rule, danger, affected: BTreeSet::new() })
+    }
+
+    /// The instances whose files a release may keep.
     pub fn searched_instances(&self) -> Vec<(InstanceId, NodeId)> {
-        kept_paths::last_instances(self.after, self.application, self.current, self.next)
+        kept_paths::last_instances(self.state, self.application, self.current, self.next)
     }
 
-    /// All instances that the change replaces, except those of silent nodes.
+    /// All instances that a release would replace, except those of silent nodes.
     pub fn replaced_instances(&self) -> BTreeSet<(InstanceId, NodeId)> {
-        let untouched = releases::untouched_types(self.after, self.current, self.next);
-        self.after
+        let untouched = releases::untouched_types(self.state, self.current, self.next);
+        self.state
             .instances_of(self.current)
-            .filter(|instance| !untouched.contains(&instance.instance_type) && !self.after.is_silent(instance.node))
+            .filter(|instance| !untouched.contains(&instance.instance_type) && !self.state.is_silent(instance.node))
             .map(|instance| (instance.id, instance.node))
             .chain(self.searched_instances())
             .collect()
     }
 
-    /// The question about the irreplaceable paths that neither the release nor its job would keep; none if there are no
-    /// such paths. `written` is from the replaced instances, and `results` are from the searched instances.
-    pub fn question(&self, written: &[WrittenData], results: Vec<SearchResult>) -> Option<Difference> {
-        let found = found_data(self.after, self.application, self.next, results);
-        let found_paths = found.map(|found| found.paths).unwrap_or_default();
+    /// False if the change continues whatever databases and keys a search would find.
+    pub fn needs_search(&self, written: &WrittenByInstance) -> bool {
+        self.danger != Danger::Switch || written.values().any(|data| !data.irreplaceable.is_empty())
+    }
 
-        let dropped: BTreeSet<String> = written
-            .iter()
-            .flat_map(|data| &data.irreplaceable)
-            .filter(|path| !path.is_in(&found_paths))
-            .map(KeptPath::to_string)
-            .filter(|path| !self.is_decided(path))
+    /// Decides about the files. `written` is from the replaced instances, and `results` are the databases and keys of
+    /// the searched instances.
+    pub fn decide(&self, written: &WrittenByInstance, results: Vec<SearchResult>) -> FileDecision {
+        let is_switch = self.danger == Danger::Switch;
+        let found = self.find_data(written, results).filter(|found| is_switch || self.should_keep_first(found));
+        if !is_switch && let Some(job) = self.awaited_job(found.as_ref()) {
+            return FileDecision::Wait(job);
+        }
+
+        // A release that keeps files replaces all instances, also those that the change itself would leave alone.
+        let replaces_all = is_switch || found.is_some();
+        let mut endangered = self.replaced_instances();
+        endangered.retain(|(id, _)| replaces_all || self.affected.contains(id));
+
+        let mut dropped = BTreeSet::new();
+        for (id, node) in endangered {
+            if let Some(data) = written.get(&id) {
+                dropped.extend(self.dropped_paths(data, node, found.as_ref()));
+            }
+        }
+        if !dropped.is_empty()
+            && let Some(question) = self.question(&Vec::from_iter(dropped), &Vec::from_iter(written.values()))
+        {
+            return FileDecision::Stop(question);
+        }
+
+        match found {
+            Some(found) if !is_switch => FileDecision::KeepFirst(self.keep_command(found)),
+            Some(_) | None => FileDecision::Continue,
+        }
+    }
+
+    /// Like [`decide`](Self::decide), for a duty that decides too often to ask the nodes each time.
+    pub fn decide_from_reports(&self, reports: &NodeReports) -> FileDecision {
+        let written: WrittenByInstance = self
+            .replaced_instances()
+            .into_iter()
+            .filter_map(|(id, node)| Some((id, reports.usage_of(id, node)?.written.clone())))
             .collect();
-        if dropped.is_empty() {
-            return None;
+        let results = self
+            .searched_instances()
+            .into_iter()
+            .map(|(id, node)| (id, node, reports.usage_of(id, node).and_then(|usage| usage.data_paths.clone())))
+            .collect();
+        self.decide(&written, results)
+    }
+
+    /// The data that the next release could keep.
+    fn find_data(&self, written: &WrittenByInstance, mut results: Vec<SearchResult>) -> Option<FoundData> {
+        let nothing = WrittenData::default();
+        for (id, _, paths) in &mut results {
+            let data = written.get(&*id).unwrap_or(&nothing);
+            *paths = paths.take().map(|data_paths| self.rule.paths_to_keep(data_paths, data));
+        }
+        keepable_data(self.state, self.application, self.next, results)
+    }
+
+    /// True if the change endangers found data, and a release can keep that data now.
+    fn should_keep_first(&self, found: &FoundData) -> bool {
+        let is_endangered = match self.danger {
+            Danger::Growth | Danger::Publication => true,
+            Danger::Removal => found.writers.iter().any(|(id, ..)| self.affected.contains(id)),
+            Danger::Switch | Danger::SharedTraffic => false,
+        };
+        // Files reach a kept path only when an instance starts.
+        let can_start = self.application.stopped.is_none();
+        // A release that has failed to keep them would fail again.
+        let has_failed = self.application.busy_with().is_none()
+            && self.application.versions.values().any(|version| {
+                version.number > self.current.number && found.paths.iter().all(|path| path.is_in(&version.spec.keep))
+            });
+
+        is_endangered && can_start && !has_failed
+    }
+
+    /// The job that prevents keeping the found data now, or that has begun to keep data and has yet to carry it over.
+    fn awaited_job(&self, found: Option<&FoundData>) -> Option<JobId> {
+        if found.is_some() {
+            return self.application.busy_with();
         }
 
-        let dropped = Vec::from_iter(dropped);
-        let text = format!(
-            "the application has written to `{}`, which is not safe to keep automatically, so the new instances would \
-             not get it. {} {}",
-            dropped.join("`, `"),
-            self.describe_keeping(&dropped, &found_paths, written),
-            self.describe_dropping(&dropped)
-        );
-
-        let (workspace, application) = scopes::scope_names(self.after, Scope::Application(self.application.id));
-        Some(Difference {
-            workspace: workspace?,
-            application: application?,
-            part: Part::Other,
-            name: FILES_NOT_KEPT.to_owned(),
-            text,
-            risk: Some(Risk::LosesData),
-        })
+        let (keeping_release, _) = self.application.carry_over.preferred?;
+        let job = &self.state.running_job(self.application)?.job;
+        (job.version_number == keeping_release).then_some(job.id)
     }
 
-    /// True if a user has chosen to keep a path, to drop it, or to stop keeping it.
-    fn is_decided(&self, path: &str) -> bool {
-        let was_kept =
-            self.application.versions.values().any(|release| !release.is_untried && release.spec.persists(path));
-        was_kept || self.next.spec.persists(path) || self.rule.is_disposable(path)
+    /// The irreplaceable paths of an instance on `node` that would not be kept, although no user has chosen that.
+    fn dropped_paths(&self, written: &WrittenData, node: NodeId, found: Option<&FoundData>) -> Vec<String> {
+        // Only the files on one node are carried over.
+        let found_here = found.filter(|found| found.writers.iter().any(|(_, writer_node, _)| *writer_node == node));
+        let is_decided = |path: &str| {
+            was_kept(self.application, path) || self.next.spec.persists(path) || self.rule.is_disposable(path)
+        };
+
+        written
+            .irreplaceable
+            .iter()
+            .filter(|path| found_here.is_none_or(|found| !path.is_in(&found.paths)))
+            .map(KeptPath::to_string)
+            .filter(|path| !is_decided(path))
+            .collect()
     }
 
-    /// True if only this change would turn the rule on. The advised commands come before it and also replace the
-    /// instances, so they must keep the safe paths themselves.
-    fn is_rule_new(&self) -> bool {
-        !kept_paths::keeps_written_files(self.after, self.application, self.current, self.current)
-    }
-
-    fn describe_keeping(&self, dropped: &[String], found_paths: &[KeptPath], written: &[WrittenData]) -> String {
-        let is_unlinkable = |path: &&str| written.iter().any(|data| data.is_unlinkable(path));
-        let unlinkable: Vec<&str> = dropped.iter().map(String::as_str).filter(is_unlinkable).collect();
-        if !unlinkable.is_empty() {
-            return format!(
-                "A kept file is a link, which would break `{}`: to keep such a file, edit it with `pm app exec`, and \
-                 replace `__DIR__` and the like with absolute paths.",
-                unlinkable.join("`, `")
-            );
+    fn keep_command(&self, found: FoundData) -> KeepPaths {
+        let writer = found.writers.first().map(|(id, node, _)| (*id, *node));
+        KeepPaths {
+            application: self.application.id,
+            paths: found.paths,
+            remove: false,
+            node: writer.map(|(_, node)| node),
+            instead_of: Vec::new(),
+            from: writer.map(|(id, _)| id),
         }
-
-        let mut arguments: Vec<String> = dropped.iter().map(|path| argument(path)).collect();
-        if self.is_rule_new() {
-            arguments.extend(found_paths.iter().map(|path| argument(&path.to_string())));
-        }
-        format!(
-            "`pm keep {} {}` keeps the files; then {COST_NOTICE}, and later releases no longer change the files there.",
-            self.after.application_argument(self.application.id),
-            arguments.join(" ")
-        )
-    }
-
-    fn describe_dropping(&self, dropped: &[String]) -> String {
-        let application = self.after.application_argument(self.application.id);
-        let disposable = shell_word(&self.rule.disposable_with(dropped));
-        let choice = if self.is_rule_new() { format!(" {WRITTEN_FILES}={KEEP}") } else { String::new() };
-
-        format!(
-            "`pm env set {application} {DISPOSABLE_PATHS}={disposable}{choice}` drops the files, immediately and in \
-             every later change."
-        )
     }
 }

@@ -5,19 +5,19 @@ use std::path::Path;
 
 use common::api::comparison::Risk;
 use common::application::keep::KeptPath;
-use common::application::written::UNLINKABLE_NOTE;
+use common::application::written::{UNLINKABLE_NOTE, path_argument};
 use common::id::{ApplicationId, InstanceTypeName};
+use common::job::JobKind;
 use common::size::ByteSize;
 use pacemaker_core::State;
 use pacemaker_core::definition::compare::Effect;
 use pacemaker_core::deployment::found_data;
-use pacemaker_core::lookups::{kept_paths, releases};
+use pacemaker_core::lookups::{kept_paths, previews, releases};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 
-use crate::definition::risks::argument;
-use crate::kept_paths::written::WrittenFilesRule;
+use crate::kept_paths::written::{WrittenFilesRule, was_kept};
 use crate::managed_servers::settings;
 use crate::routes::{self, rules};
 
@@ -113,7 +113,8 @@ impl ReleaseChange<'_> {
         texts.map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
     }
 
-    /// The paths that the job will keep. It searches only after its build, so this predicts them from the reports.
+    /// The paths that the job, or a release before the change, will keep. This predicts them from the reports, because
+    /// a job searches only after its build.
     fn found_paths(&self, rule: Option<&WrittenFilesRule>, reports: &NodeReports) -> Vec<KeptPath> {
         let Self { state, application, current, next } = self;
         let reported = |id, node| {
@@ -128,7 +129,11 @@ impl ReleaseChange<'_> {
         let results = kept_paths::last_instances(state, application, current, next)
             .into_iter()
             .map(|(id, node)| (id, node, reported(id, node)));
-        let found_data = found_data::found_data(state, application, next, results.collect());
+        let found_data = if current.number == next.number && rule.is_some() {
+            found_data::keepable_data(state, application, next, results.collect())
+        } else {
+            found_data::found_data(state, application, next, results.collect())
+        };
         found_data.map(|data| data.paths).unwrap_or_default()
     }
 
@@ -153,6 +158,7 @@ impl ReleaseChange<'_> {
         let mut lost_bytes = BTreeMap::<&str, u64>::new();
         let mut unlinkable = BTreeSet::<&str>::new();
         let mut writers = BTreeSet::new();
+        let mut has_data = false;
         for instance in state.instances_of(current).filter(|instance| is_affected(&instance.instance_type)) {
             let usage = reports.usage_of(instance.id, instance.node);
             for files in usage.into_iter().flat_map(|usage| &usage.unkept) {
@@ -161,6 +167,8 @@ impl ReleaseChange<'_> {
                 } else if is_lost(&files.path) {
                     let bytes = lost_bytes.entry(&files.path).or_default();
                     *bytes = bytes.saturating_add(files.bytes);
+                    has_data |= usage.is_some_and(|usage| usage.written.may_have_data_at(&files.path))
+                        && !was_kept(application, &files.path);
                 }
                 if usage.is_some_and(|usage| usage.written.is_unlinkable(&files.path)) {
                     unlinkable.insert(&files.path);
@@ -169,33 +177,47 @@ impl ReleaseChange<'_> {
         }
         writers.retain(|node| Some(*node) != application.data_node);
 
-        let mut texts: Vec<_> = writers
+        let mut effects: Vec<Effect> = writers
             .iter()
             .map(|node| {
-                format!(
+                let text = format!(
                     "only the files on one node are carried over, not those on node {node}: \
                      `pm app exec` can copy them first"
-                )
+                );
+                Effect::note(text, self.may_stop().then_some(Risk::LosesData))
             })
             .collect();
         if !lost_bytes.is_empty() {
-            let (sizes, paths): (Vec<_>, Vec<_>) = lost_bytes
-                .iter()
-                .map(|(path, bytes)| {
-                    let note = if unlinkable.contains(path) { UNLINKABLE_NOTE } else { "" };
-                    (format!("{} to `{path}`{note}", ByteSize(*bytes)), argument(path))
-                })
-                .unzip();
-            texts.push(format!(
-                "the instances have written {}, which the new ones do not get: \
-                 `pm keep {} {}` keeps these files, also within a week afterwards",
-                sizes.join(", "),
-                state.application_argument(application.id),
-                paths.join(" ")
-            ));
+            // Protection promises that any change can be undone, even for files that a start may write again.
+            let needs_consent = application.protection.is_some() || (has_data && self.may_stop());
+            let text = self.describe_lost_files(&lost_bytes, &unlinkable);
+            effects.push(Effect::note(text, needs_consent.then_some(Risk::LosesData)));
         }
+        effects
+    }
 
-        texts.into_iter().map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
+    /// False for the changes that never stop for files: rollbacks, and those of a preview.
+    fn may_stop(&self) -> bool {
+        let is_rollback = self.current.number != self.next.number
+            && self.state.running_job(self.application).is_some_and(|record| record.job.kind == JobKind::Rollback);
+        !is_rollback && previews::preview_source(self.state, self.application).is_none()
+    }
+
+    fn describe_lost_files(&self, lost_bytes: &BTreeMap<&str, u64>, unlinkable: &BTreeSet<&str>) -> String {
+        let (sizes, paths): (Vec<_>, Vec<_>) = lost_bytes
+            .iter()
+            .map(|(path, bytes)| {
+                let note = if unlinkable.contains(path) { UNLINKABLE_NOTE } else { "" };
+                (format!("{} to `{path}`{note}", ByteSize(*bytes)), path_argument(path))
+            })
+            .unzip();
+        format!(
+            "the instances have written {}, which the new ones do not get: \
+             `pm keep {} {}` keeps these files, also within a week afterwards",
+            sizes.join(", "),
+            self.state.application_argument(self.application.id),
+            paths.join(" ")
+        )
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use common::api::comparison::{Part, Risk};
 use common::application::image::{VOLUMES, Volume};
 use common::application::keep::SQLITE_EXTENSIONS;
+use common::application::written::path_argument;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::id::InstanceTypeName;
 use common::manifest::overrides::is_application_key;
@@ -200,7 +201,7 @@ fn endangered_paths(running: &Definition, wanted: &Definition, application: &str
         } else if !path.is_in(wanted.kept_paths()) {
             format!(
                 "the release no longer keeps `{path}`. The data stays: `pm keep {application} {}` brings it back",
-                argument(&name)
+                path_argument(&name)
             )
         } else if sql_database(running).is_none()
             && let Some(database) = sql_database(wanted)
@@ -247,10 +248,4 @@ fn endangered_volumes(running: &Definition, wanted: &Definition, application: &s
     }
 
     effects
-}
-
-/// A path as an argument of a command.
-pub(super) fn argument(path: &str) -> String {
-    let prefix = if path.starts_with('-') { "./" } else { "" };
-    common::text::shell_word(&format!("{prefix}{path}"))
 }

@@ -19,7 +19,7 @@ pub struct WrittenFilesRule {
 }
 
 impl WrittenFilesRule {
-    /// None if the switch only warns about written files.
+    /// None for a managed server, which has all of its data in a directory service.
     pub fn between(state: &State, application: &Application, current: &Version, next: &Version) -> Option<Self> {
         if !keeps_written_files(state, application, current, next) {
             return None;
@@ -68,6 +68,11 @@ impl WrittenFilesRule {
         let added = paths.join(",");
         if self.disposable.is_empty() { added } else { format!("{},{added}", self.disposable) }
     }
+}
+
+/// True if a release that has run keeps a path. If the next release does not, a user has chosen to stop keeping it.
+pub(crate) fn was_kept(application: &Application, path: &str) -> bool {
+    application.versions.values().any(|release| !release.is_untried && release.spec.persists(path))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::users::Scope;
 
 /// An alert about an application, or about the application that uses a managed server.
-pub(super) fn alert(state: &State, id: ApplicationId, cause: &str, summary: &str, text: &str) -> Option<Alert> {
+pub(crate) fn alert(state: &State, id: ApplicationId, cause: &str, summary: &str, text: &str) -> Option<Alert> {
     let application = state.applications().get(&id)?;
     // The failures of a copy are the result of its rehearsal.
     if is_copy(state, application) {

@@ -3,19 +3,26 @@
 
 pub mod rule;
 
+use std::collections::BTreeMap;
+
 use common::application::{InstanceTypeSpec, ScaleSpec};
 use common::id::{ApplicationId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::InstanceState;
 use common::routing_table::Backend;
 use pacemaker_core::State;
-use pacemaker_core::command::Autoscale;
+use pacemaker_core::command::{Autoscale, Command};
 use pacemaker_core::lookups::suitable_nodes;
+use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Scaling, Version};
 use pacemaker_core::routes::table;
 use pacemaker_core::workspaces::quota::{VersionPlacement, check_quota};
 
 use crate::crons::calls;
+use crate::definition::dropped_files::{CheckedChange, FileDecision};
 use crate::routes::table::is_asleep;
+
+/// The limit of a type whose written files would be split or dropped by another quantity.
+const FILES_LIMIT: &str = "that stays so until the files that it has written are kept or declared disposable";
 
 /// An instance type of a current version that has `scale`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,6 +147,26 @@ pub fn autoscale(state: &State, scaled: &ScaledType, wanted: u32, reason: String
         reason,
         limit: limit.map(str::to_owned),
     })
+}
+
+/// The command to propose for a new quantity, so that no written files are split or dropped. It keeps the files first,
+/// or records that they prevent the change. None if there is nothing to do yet.
+pub fn respecting_files(state: &State, command: Autoscale, reports: &NodeReports) -> Option<Command> {
+    let quantities = BTreeMap::from([(command.instance_type.clone(), command.quantity)]);
+    let change = CheckedChange::of_scaling(state, command.application, &quantities);
+
+    match change.map_or(FileDecision::Continue, |change| change.decide_from_reports(reports)) {
+        FileDecision::Continue => Some(Command::Autoscale(command)),
+        FileDecision::KeepFirst(keep) => Some(Command::KeepPaths(keep)),
+        FileDecision::Wait(_) => None,
+        FileDecision::Stop(_) => {
+            let application = state.applications().get(&command.application)?;
+            let quantity = application.current_version()?.quantity(&command.instance_type);
+            let last_limit = application.scalings.get(&command.instance_type).and_then(|last| last.limit.as_deref());
+            let held = Autoscale { quantity, limit: Some(FILES_LIMIT.to_owned()), ..command };
+            (last_limit != Some(FILES_LIMIT)).then_some(Command::Autoscale(held))
+        }
+    }
 }
 
 /// Explains the quantity of a type that scales, and the instances that sleep.

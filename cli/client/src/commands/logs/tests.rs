@@ -102,6 +102,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         warm: None,
         finishing: Vec::new(),
         killed: Vec::new(),
+        set_aside: Vec::new(),
         commands: Vec::new(),
         cron_commands: Vec::new(),
         is_routing_pending: false,

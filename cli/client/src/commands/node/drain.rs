@@ -49,8 +49,8 @@ pub(super) async fn confirm_risky_drain(connection: &Connection, node: NodeId, y
     }
     for UnkeptFiles { application, list, command } in unkept_files_on_node(connection, node, &action).await? {
         warnings.push(format!(
-            "`{application}` has written {list}, which its instances on other nodes do not get. \
-             To move these files too, run `{command}` before the drain."
+            "`{application}` has written {list}, of which only the data that the cluster recognizes moves along. \
+             To move all of these files, run `{command}` before the drain."
         ));
     }
 

@@ -43,12 +43,14 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     }
 }
 
-/// A note for everything that runs besides the current instances, and for each instance that was killed.
+/// A note for everything that runs besides the current instances, for each instance that was killed, and for files
+/// that were set aside.
 fn background_work(app: &ApplicationPage) -> Markup {
     let view = &app.view;
     let argument = format!("{} --workspace {}", view.name, view.workspace);
 
     html! {
+        @for files in &view.set_aside { p .note { (sentence(&files.describe(&argument))) } }
         @for killed in &view.killed { p .note { (sentence(&killed.describe(&argument, wall_clock()))) } }
         @for worker in &view.finishing {
             p .note {
