@@ -299,9 +299,11 @@ impl Visitor {
                 request.headers_mut().insert(CONFIRMS_HEADER, id.clone());
             }
             match self.fetch(request).await {
-                // The API has already waited a moment for the backups.
+                // The API has already waited a moment for the backups, or for files to be kept.
                 Err(Refusal(problem))
-                    if problem.code == ProblemCode::ReturnPointPending && Instant::now() < deadline => {}
+                    if (problem.code == ProblemCode::ReturnPointPending
+                        || problem.code == ProblemCode::FilesPending)
+                        && Instant::now() < deadline => {}
                 outcome => {
                     let (_, response_body) = outcome?;
                     return read::<A>(&response_body);
