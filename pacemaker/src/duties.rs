@@ -6,7 +6,6 @@ pub(crate) mod canaries;
 pub(crate) mod certificates;
 pub(crate) mod crons;
 pub(crate) mod crowded_disks;
-pub(crate) mod expiries;
 pub(crate) mod fences;
 pub(crate) mod health;
 pub(crate) mod images;

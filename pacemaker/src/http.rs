@@ -85,6 +85,7 @@ mod written_files;
 
 pub(crate) use self::keep::{check_space, hidden_files, search_data};
 pub(crate) use self::log_search::masked_requests;
+pub(crate) use self::written_files::backups::{keeping_deletion, nightly_keeping};
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -39,7 +39,6 @@ use crate::duties::canaries::Canaries;
 use crate::duties::certificates::{CertificateIssuer, RenewalInformation};
 use crate::duties::crons::{self, CronParts};
 use crate::duties::crowded_disks::CrowdedDisks;
-use crate::duties::expiries::Expiries;
 use crate::duties::fences::Fences;
 use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
@@ -50,7 +49,9 @@ use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
 use crate::error::Error;
+use crate::expiries::Expiries;
 use crate::first_start::FirstStarts;
+use crate::found_files::NightlyKeeping;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::leader::LeaderLoop;
 use crate::monitoring::metrics::Metrics;
@@ -243,11 +244,12 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     duties.start(ServiceDuty::new(proposer, context.clone(), &api.job_logs));
     duties.start(ServerSettingsDuty::new(proposer, context.clone()));
     duties.start(FirstStarts(Arc::clone(api)));
+    duties.start(NightlyKeeping(Arc::clone(api)));
     duties.start(Rehearsals(Arc::clone(api)));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
     duties.start(ScheduledProofs { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });
-    duties.start(Expiries { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });
+    duties.start(Expiries(Arc::clone(api)));
     duties.start(IsolationRestarts { proposer: proposer.clone() });
     duties.start(Canaries {
         proposer: proposer.clone(),

@@ -42,6 +42,7 @@ features! {
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         CompleteUndeletes: "undeleting an application with its accounts and buckets, or by its ID",
+        FoundFilesInBackups: "keeping found files before a nightly or a final backup",
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",

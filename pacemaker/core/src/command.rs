@@ -100,6 +100,7 @@ commands! {
     definition::stopping { SetStopped }
     deployment { Deployment }
     deployment::found_data { KeepFoundData }
+    deployment::keep_in_place { KeepInPlace, KeepAndDelete }
     health::condition { RecordTrouble }
     health::pages { RecordPages }
     health::watch { FailRelease }

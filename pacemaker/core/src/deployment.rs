@@ -1,9 +1,10 @@
 //! The command that stores a deployment: its release together with the new parts of its definition, or nothing.
 //!
 //! `pacemaker_views::deployment` derives the command from a request. `found_data` saves the data in the instances that
-//! a job replaces.
+//! a job replaces, and `keep_in_place` does so before a backup.
 
 pub mod found_data;
+pub mod keep_in_place;
 
 use common::api::applications::{Observation, Seeds};
 use common::digest::Digest;

@@ -7,6 +7,7 @@
 //! `Action::CompleteStep`.
 
 pub mod abort;
+mod carry_over;
 mod handover;
 mod run;
 pub mod server_removal;
@@ -23,6 +24,7 @@ use common::job::{JobKind, JobState, StepName};
 use crate::applications::delete;
 use crate::definition::update::advance_update;
 use crate::instances::progress::{self, Level};
+use crate::job_steps::carry_over::{AwaitCarryOver, StopWriters};
 use crate::job_steps::run::Run;
 use crate::job_steps::services::{BackUp, BackUpFirst, CopyData, Provide, Remove};
 use crate::job_steps::start::{Healthy, PlaceInstances, Prepare, Register, Release, Start};
@@ -63,6 +65,7 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Place, _) => &PlaceInstances,
         (StepName::Register, _) => &Register,
         (StepName::Start, _) => &Start,
+        (StepName::Healthy, JobKind::Delete) => &AwaitCarryOver,
         (StepName::Healthy, _) => &Healthy,
         (StepName::Route, _) => &Route,
         (StepName::Promote, _) => &Promote,
@@ -71,6 +74,7 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Drain, _) => &Drain,
         (StepName::Retire, _) => &Retire,
         (StepName::Restore, _) => &CopyData,
+        (StepName::Stop, JobKind::Start | JobKind::Delete) => &StopWriters,
         (StepName::Stop, _) => &Stop,
         (StepName::Deregister, JobKind::Delete) => &AwaitRemoval,
         (StepName::Deregister, _) => &Deregister,

@@ -96,6 +96,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::AbortJob(_)
         | Command::DeleteApplication(_)
         | Command::DeleteWithoutBackup(_)
+        | Command::KeepAndDelete(_)
         | Command::RecordBackup(_)
         | Command::RecordIncompleteRestore(_)
         | Command::DeleteWorkspace(_)

@@ -32,6 +32,8 @@ use crate::http::deployments::{self, job_started};
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
+use crate::http::keep::check_space;
+use crate::http::written_files::backups::keeping_deletion;
 use crate::http::written_files::propose_checked;
 
 /// Replaces the name of an application that the caller may not see.
@@ -179,7 +181,16 @@ async fn start_job(api: &Api, key: IdempotencyKey, command: Command) -> ApiResul
 
 async fn remove(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    let command = Command::DeleteApplication(DeleteApplication { application });
+    // The application may have been deployed a moment ago, through another pacemaker.
+    api.catch_up().await;
+
+    let command = match Box::pin(keeping_deletion(&api, application)).await? {
+        Some(command) => {
+            check_space(&api, application).await?;
+            command
+        }
+        None => Command::DeleteApplication(DeleteApplication { application }),
+    };
     start_job(&api, call.key, command).await
 }
 

@@ -1,6 +1,7 @@
 //! Refuses a change that would drop files without a decision. `pacemaker_views::definition::dropped_files` decides
 //! which files these are.
 
+pub(super) mod backups;
 pub(super) mod search;
 
 use common::api::comparison::Difference;

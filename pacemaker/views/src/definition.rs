@@ -11,6 +11,7 @@ pub mod compile;
 pub mod deleted;
 pub mod document;
 pub mod dropped_files;
+pub mod found_files;
 pub mod operations;
 pub mod previews;
 pub mod publication;

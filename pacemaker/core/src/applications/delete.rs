@@ -8,7 +8,8 @@
 //!                   ─► Services: providers have removed what was made for the application
 //!                   ─► the record goes, with claims, crons and versions; the job stays in the history
 //! ```
-//! The application is busy, and its name and hostnames are taken, until the last entry.
+//! The application is busy, and its name and hostnames are taken, until the last entry. If it has written files that
+//! are not kept yet, `deployment::keep_in_place` begins the deletion instead.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ impl LogCommand for DeleteApplication {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
         let has_backups = change.author.is_some() && check_final_backups(change.state, application)?;
-        self.begin(change, has_backups.then_some(StepName::BackUp))
+        self.begin(change, has_backups.then_some(StepName::BackUp).as_slice())
     }
 }
 
@@ -64,24 +65,20 @@ impl LogCommand for DeleteWithoutBackup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         self.0.check(change.state)?;
-        self.0.begin(change, None)
+        self.0.begin(change, &[])
     }
 }
 
 impl DeleteApplication {
-    fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
+    pub(crate) fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
         let application = state.find_application(self.application)?;
         check_idle(application)?;
         services::check_unborrowed(state, application, None)?;
         Ok(application)
     }
 
-    /// Begins the deletion without the checks for requests of users, with `first_step` before its other steps.
-    pub(crate) fn begin(
-        &self,
-        change: &mut Transition<'_>,
-        first_step: Option<StepName>,
-    ) -> Result<Outcome, Rejection> {
+    /// Begins the deletion without the checks for requests of users, with `first_steps` before its other steps.
+    pub(crate) fn begin(&self, change: &mut Transition<'_>, first_steps: &[StepName]) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         if application.versions.is_empty() {
             return Err(no_versions(application));
@@ -90,7 +87,7 @@ impl DeleteApplication {
         // A job belongs to a version, so this job shows the version that users know.
         let newest = VersionNumber(application.last_version);
         let target = VersionTarget::new(self.application, application.current.unwrap_or(newest));
-        let mut steps = Vec::from_iter(first_step);
+        let mut steps = first_steps.to_vec();
         steps.extend([StepName::Drain, StepName::Deregister]);
         if !application.services.is_empty() || !application.services_being_removed.is_empty() {
             steps.push(StepName::Services);

@@ -59,6 +59,11 @@ impl Command {
             return Ok(deployment.request.clone());
         }
 
+        // The repetition of a deletion finds no files to keep.
+        if let Self::KeepAndDelete(command) = self {
+            return Self::DeleteApplication(command.deletion()).fingerprint();
+        }
+
         // Clear the fields that may differ when the same request is repeated.
         let mut command = self.clone();
         if let Self::Deploy(deploy) = &mut command {

@@ -1,11 +1,11 @@
 //! Aborting a job.
 
 use common::id::JobId;
-use common::job::{JobKind, JobState, StepName};
+use common::job::{JobKind, JobState};
 use serde::{Deserialize, Serialize};
 
 use crate::data::abort::abort_data_job;
-use crate::jobs::lifecycle::{end_and_undo, is_abortable_when_current};
+use crate::jobs::lifecycle::{end_and_undo, is_abortable_when_current, is_preparing_deletion};
 use crate::jobs::run::end_single_step_job;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::scopes::job_scope;
@@ -77,7 +77,7 @@ impl LogCommand for AbortJob {
                     "job {id} stops processes and cannot be undone: start the release again when the job has ended"
                 ));
             }
-            JobKind::Delete if record.step() == Some(StepName::BackUp) => {
+            JobKind::Delete if is_preparing_deletion(record) => {
                 end_and_undo(change, id, None);
                 return Ok(Outcome::Done);
             }

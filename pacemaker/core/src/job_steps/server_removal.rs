@@ -41,6 +41,6 @@ impl LogCommand for RemoveServer {
         }
 
         check_busy(change.state.find_application(id)?)?;
-        DeleteApplication { application: id }.begin(change, None)
+        DeleteApplication { application: id }.begin(change, &[])
     }
 }

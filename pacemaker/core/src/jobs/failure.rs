@@ -4,7 +4,9 @@ use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode, OUTPUT_TAIL_MAX_BYTES};
 use common::job::{JobFailure, StepName};
 
-use crate::jobs::lifecycle::{end_and_undo, is_abortable_when_current, pass_steps_before, step_of};
+use crate::jobs::lifecycle::{
+    end_and_undo, is_abortable_when_current, is_preparing_deletion, pass_steps_before, step_of,
+};
 use crate::records::instances::Instance;
 use crate::state::State;
 use crate::text::{tail, truncate_message};
@@ -57,8 +59,11 @@ pub(crate) fn fail_job_of(change: &mut Transition<'_>, instance: &Instance, fail
 fn job_bringing_up(change: &Transition<'_>, instance: &Instance) -> Option<JobId> {
     let application = change.state.applications.get(&instance.application)?;
     let record = change.state.running_job(application)?;
-    let can_be_undone =
-        application.current != Some(instance.version) || is_abortable_when_current(change.state, record);
+    // The final backups need no instance.
+    let is_keeping_files = is_preparing_deletion(record) && record.step() != Some(StepName::BackUp);
+    let can_be_undone = application.current != Some(instance.version)
+        || is_abortable_when_current(change.state, record)
+        || is_keeping_files;
     let is_bringing_up =
         record.job.version_number == instance.version && can_be_undone && record.step()? < StepName::Drain;
     is_bringing_up.then_some(record.job.id)

@@ -257,6 +257,12 @@ pub(crate) fn waiting_step(name: StepName) -> Step {
     Step { name, state: JobState::Waiting, started: None, ended: None }
 }
 
+/// True for a deletion that is still keeping found files or making final backups.
+pub(crate) fn is_preparing_deletion(record: &JobRecord) -> bool {
+    record.job.kind == JobKind::Delete
+        && matches!(record.step(), Some(StepName::Stop | StepName::Start | StepName::Healthy | StepName::BackUp))
+}
+
 /// True for a job that starts a stopped application, or copies data. Its release stays current if it ends early.
 pub(crate) fn is_abortable_when_current(state: &State, record: &JobRecord) -> bool {
     let has_begun_restore =

@@ -8,6 +8,7 @@ mod differences;
 mod documents;
 mod failed_releases;
 mod first_start;
+mod found_files;
 mod generators;
 mod held_previews;
 mod imports;

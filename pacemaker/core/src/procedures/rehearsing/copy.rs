@@ -245,7 +245,7 @@ pub(super) fn delete(change: &mut Transition<'_>, id: ApplicationId) -> Result<(
         cancel_order(change, due, "its rehearsal has ended");
     }
 
-    DeleteApplication { application: id }.begin(change, None)?;
+    DeleteApplication { application: id }.begin(change, &[])?;
     settle(change, id);
     Ok(())
 }

@@ -128,7 +128,8 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 4] = ["FailServices", "ForgetBucket", "RestartServer", "RollbackTo"];
+    const NEW_COMMANDS: [&str; 6] =
+        ["FailServices", "ForgetBucket", "KeepAndDelete", "KeepInPlace", "RestartServer", "RollbackTo"];
 
     #[test]
     fn every_command_is_in_the_log_of_its_first_protocol_and_of_all_later_ones() {

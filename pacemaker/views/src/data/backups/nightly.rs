@@ -16,7 +16,7 @@ use pacemaker_core::records::backups::{Backup, BackupLocation, Backups};
 use crate::data::backups::plans::last_regular;
 
 /// The age at which a service gets its first backup: its migrations and imports are usually over.
-const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
+pub(crate) const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
 const DAY: Span = Span::seconds(24 * 3_600);
 /// Backups are spread over four hours from 01:00, so that they do not all load the machines at once.
@@ -145,6 +145,11 @@ pub fn surplus_backups(state: &State, mut bytes: u64) -> Vec<DeleteBackup> {
     }
 
     commands
+}
+
+/// True in the hour before the nightly backup of a service is due. The service need not exist yet.
+pub(crate) fn is_backup_near(id: ApplicationId, service: &ServiceName, now: Timestamp, utc_offset: i32) -> bool {
+    last_slot(id, service, now.after(HOUR), utc_offset) > now
 }
 
 /// The last time at which a service's nightly backup was due. It is the same time every night.
