@@ -58,7 +58,7 @@ impl LogCommand for RecordServices {
 
         if kind == JobKind::Delete {
             keep_final_backups(change, target.application, |_| true);
-            retained::record_end_of_backups(change, target.application);
+            retained::record_own_backups(change, target.application);
             retained::retain_buckets(change, target.application);
             if let Some(application) = change.application(target.application) {
                 application.services.clear();

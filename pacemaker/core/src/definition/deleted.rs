@@ -1,16 +1,18 @@
 //! The definitions of deleted applications, which are kept as long as their final backups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::PackageReference;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
+use common::time::Timestamp;
 
 use crate::definition::schedules::schedules_of;
 use crate::definition::undelete::accounts_of;
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
 use crate::lookups::definitions::definition_of;
-use crate::lookups::deletions::is_created_by_platform;
+use crate::lookups::deletions::{deleted_with_name, is_created_by_platform};
+use crate::records::applications::Application;
 use crate::records::definitions::DeletedApplication;
 use crate::replay::ReplayRule;
 use crate::state::State;
@@ -38,7 +40,7 @@ pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
         let deleted = DeletedApplication {
             id: remembers_accounts.then_some(id),
             accounts: if remembers_accounts { accounts_of(state, application) } else { BTreeMap::new() },
-            backups_until: None,
+            backups: if remembers_accounts { unrestored_backups(state, application) } else { None },
             workspace: application.workspace,
             name: application.name.clone(),
             definition: definition_of(state, application),
@@ -51,6 +53,17 @@ pub(crate) fn remember_deleted(change: &mut Transition<'_>, id: ApplicationId) {
 
     let surplus = change.state.deleted.len().saturating_sub(DELETED_DEFINITIONS_MAX);
     change.state.deleted.drain(..surplus);
+}
+
+/// The backups that an application was meant to get, if it is a failed undelete.
+fn unrestored_backups(state: &State, application: &Application) -> Option<BTreeSet<(ServiceName, Timestamp)>> {
+    let is_failed_undelete =
+        application.versions.values().any(|version| version.change.as_deref() == Some(UNDELETE_DESCRIPTION));
+    if !is_failed_undelete {
+        return None;
+    }
+
+    deleted_with_name(state, application.workspace, &application.name).pop()?.backups.clone()
 }
 
 /// Removes a restored application's definition from the list of deleted applications.

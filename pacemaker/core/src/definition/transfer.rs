@@ -83,11 +83,11 @@ pub(crate) fn check_order_ended(state: &State, id: ApplicationId, service: &Serv
 }
 
 /// The newest backup of a service that was made for this reason. Final backups are those of the deleted application
-/// that is coming back, and not those of a later application with the same name.
+/// that is coming back, and not those of another application with the same name.
 pub fn backup_for(state: &State, id: ApplicationId, service: &ServiceName, reason: BackupReason) -> Option<u64> {
     let application = state.applications.get(&id)?;
-    let until = if reason == BackupReason::Deletion {
-        deleted_with_name(state, application.workspace, &application.name).pop().and_then(|last| last.backups_until)
+    let own_backups = if reason == BackupReason::Deletion {
+        deleted_with_name(state, application.workspace, &application.name).pop().and_then(|last| last.backups.as_ref())
     } else {
         None
     };
@@ -95,7 +95,8 @@ pub fn backup_for(state: &State, id: ApplicationId, service: &ServiceName, reaso
     let matching = copies::backups_of(state, id, service)?
         .kept
         .iter()
-        .filter(|backup| backup.occasion == Some(reason) && until.is_none_or(|until| backup.at <= until));
+        .filter(|backup| backup.occasion == Some(reason))
+        .filter(|backup| own_backups.is_none_or(|own| own.contains(&(service.clone(), backup.at))));
     Some(matching.max_by_key(|backup| backup.at)?.number)
 }
 

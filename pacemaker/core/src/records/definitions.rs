@@ -146,9 +146,10 @@ pub struct DeletedApplication {
     /// The account of each service that is on a server. Kept files may contain its name and its password.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub accounts: BTreeMap<ServiceName, AccountIdentity>,
-    /// Final backups with later data than this belong to another application that has reused the name.
+    /// The service and the time of each of its own backups. The final backups of all applications of a name are listed
+    /// together. None if it was deleted before format 8, or had no services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backups_until: Option<Timestamp>,
+    pub backups: Option<BTreeSet<(ServiceName, Timestamp)>>,
     /// The deleted application's workspace.
     pub workspace: WorkspaceId,
     /// The deleted application's name.

@@ -1,4 +1,4 @@
-//! Keeps the S3 buckets of a deleted application for an undelete, and records the time of its last backups.
+//! Keeps the S3 buckets of a deleted application for an undelete, and records which backups are its own.
 //!
 //! ```text
 //! a deletion removes the keys ─► State::retained_buckets ─► an undelete gives the bucket to the application
@@ -7,13 +7,15 @@
 //! A bucket belongs either to an application or to that list, never to both. It never expires before a deleted
 //! application that had it, so no undelete can get a bucket that the leader is emptying.
 
+use std::collections::BTreeSet;
+
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::deletions::retains_bucket;
+use crate::lookups::deletions::{deleted_with_name, retains_bucket};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::services::RetainedBucket;
 use crate::state::State;
@@ -69,17 +71,25 @@ pub(super) fn retain_buckets(change: &mut Transition<'_>, id: ApplicationId) {
     change.state.retained_buckets.extend(buckets);
 }
 
-/// Records where the backups of a deleted application end, because a successor's final backups join them.
-pub(super) fn record_end_of_backups(change: &mut Transition<'_>, id: ApplicationId) {
-    let now = change.now();
-    let Some(application) = change.state.applications.get(&id) else {
+/// Records which backups belong to a deleted application. It also lists those of other deleted applications with its
+/// name, which may be older or newer than its own.
+pub(super) fn record_own_backups(change: &mut Transition<'_>, id: ApplicationId) {
+    let state = &*change.state;
+    let Some(application) = state.applications.get(&id) else {
         return;
     };
 
-    // The time of a backup may come from a clock that is ahead of the leader's.
-    let times = application.backups.values().flat_map(|backups| &backups.kept).map(|backup| backup.at);
-    let until = times.fold(now, Ord::max);
+    let mut own = BTreeSet::new();
+    for (service, backups) in &application.backups {
+        own.extend(backups.kept.iter().map(|backup| (service.clone(), backup.at)));
+    }
+    for other in deleted_with_name(state, application.workspace, &application.name) {
+        if let Some(theirs) = &other.backups {
+            own.retain(|backup| !theirs.contains(backup));
+        }
+    }
+
     if let Some(deleted) = change.state.deleted.iter_mut().find(|deleted| deleted.id == Some(id)) {
-        deleted.backups_until = Some(until);
+        deleted.backups.get_or_insert_default().extend(own);
     }
 }

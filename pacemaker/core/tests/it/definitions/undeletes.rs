@@ -9,8 +9,8 @@ use common::manifest::service::BUCKET;
 use common::node::Role;
 use common::time::Span;
 use pacemaker_core::command::{
-    AbortJob, ChangeOffer, Command, Define, DeleteApplication, ExpireFinalBackups, ForgetBucket, RejectionCode,
-    RenewServices,
+    AbortJob, ChangeOffer, Command, Define, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, ForgetBucket,
+    RejectionCode, RenewServices,
 };
 use pacemaker_core::data::backups;
 use pacemaker_core::definition::define::Operation;
@@ -202,4 +202,25 @@ fn application_comes_back_with_its_own_data_after_its_name_was_reused() {
     assert_eq!(definition(&world, DEFAULT).variables["OWNER"], value);
     let remaining: Vec<_> = world.state.deleted_applications().iter().map(|deleted| deleted.id).collect();
     assert_eq!(remaining, [Some(second)]);
+}
+
+#[test]
+fn deletion_without_a_backup_does_not_adopt_the_backup_of_a_later_application_of_the_same_name() {
+    let manifest = manifest("keep: [data]", "", "");
+    let mut world = World::new(69, 1);
+    deploy(&mut world, DEFAULT, &manifest);
+    let first = delete(&mut world);
+    let backup = world.state.final_backups()[0].backup.at;
+    deploy(&mut world, DEFAULT, &manifest);
+    delete(&mut world);
+    run(&mut world, |world| undelete_by_id(world, first));
+
+    let deletion = DeleteWithoutBackup(DeleteApplication { application: application(&world, DEFAULT).id });
+    run(&mut world, |_| Ok(Command::DeleteWithoutBackup(deletion)));
+    let command = requests::undelete(&world, DEFAULT).unwrap();
+    begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
+
+    let restore = backups::pending_orders(&world.state).remove(0);
+    assert_eq!(restore.order.source().unwrap().at, backup);
 }
