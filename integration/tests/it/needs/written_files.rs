@@ -137,3 +137,25 @@ async fn git_push_stops_with_both_commands_and_succeeds_once_the_file_is_kept() 
     dev.mark_passed();
     Ok(())
 }
+
+/// S3
+#[tokio::test]
+async fn undelete_brings_back_the_files_that_no_release_had_kept() -> Result<()> {
+    require(&[need::ROOT, need::PHP_FPM]);
+    let dev = DevProcess::start().await?;
+    let host = DevProcess::host("shop");
+    let project = write(&dev, "shop", &PROJECT)?;
+    pm_line(&dev, &format!("deploy {project}")).await?;
+    dev.get(&host, "/?install").await?;
+
+    pm_line(&dev, "app delete shop --yes").await?;
+    pm_line(&dev, "app undelete shop").await?;
+    assert_eq!(body(&dev, "shop").await?, "ann upload sample");
+
+    dev.get(&host, "/?edit").await?;
+    let refused = dev.pm(&["app", "delete", "shop", "--yes"]).await?.failure()?.stderr;
+    assert_has(&refused, &["A decision is needed", KEEP_COMMAND, DROP_COMMAND]);
+    assert_eq!(body(&dev, "shop").await?, "ann upload edited");
+    dev.mark_passed();
+    Ok(())
+}

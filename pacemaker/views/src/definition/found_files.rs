@@ -13,6 +13,7 @@ use common::text::shell_word;
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::command::{KeepAndDelete, KeepInPlace};
+use pacemaker_core::data::backups::final_backups::is_being_deleted;
 use pacemaker_core::deployment::found_data::SearchResult;
 use pacemaker_core::deployment::keep_in_place::{is_running, keepable_files};
 use pacemaker_core::lookups::{kept_paths, previews};
@@ -34,10 +35,10 @@ pub struct BackupSearch {
 }
 
 impl BackupSearch {
-    /// None if the application is busy, or has no files of its own.
+    /// None if the application is already being deleted, or has no files of its own.
     pub fn of(state: &State, id: ApplicationId) -> Option<Self> {
         let application = state.applications().get(&id)?;
-        let current = idle_release(state, application)?;
+        let current = release_with_files(state, application)?;
 
         let searched = kept_paths::last_instances(state, application, current, current);
         let instances = state
@@ -50,13 +51,13 @@ impl BackupSearch {
     }
 }
 
-/// The current release of an idle application. The files of previews and of rehearsals are disposable, and a managed
-/// server has all of its data in a service.
-fn idle_release<'a>(state: &State, application: &'a Application) -> Option<&'a Version> {
+/// The current release, if its files need a backup. The files of previews and of rehearsals are disposable, a managed
+/// server has all of its data in a service, and a running deletion has already made its decision.
+fn release_with_files<'a>(state: &State, application: &'a Application) -> Option<&'a Version> {
     let is_created_by_platform = application.serves.is_some()
         || application.copy_of.is_some()
         || previews::preview_source(state, application).is_some();
-    if is_created_by_platform || application.busy_with().is_some() {
+    if is_created_by_platform || is_being_deleted(state, application) {
         return None;
     }
 
@@ -67,12 +68,13 @@ fn idle_release<'a>(state: &State, application: &'a Application) -> Option<&'a V
 /// offset of the leader's time zone, in seconds.
 pub fn due_tonight(state: &State, now: Timestamp, utc_offset: i32) -> Vec<ApplicationId> {
     let is_due = |application: &Application| {
-        let Some(current) = idle_release(state, application) else { return false };
+        let Some(current) = release_with_files(state, application) else { return false };
         let store = if current.spec.images().next().is_some() { VOLUMES } else { keep::SERVICE };
         let Ok(store) = ServiceName::parse(store) else { return false };
 
         let is_off = application.backups.get(&store).is_some_and(|backups| backups.is_off);
         let is_settled = now.since(current.created) >= FIRST_BACKUP_AFTER
+            && application.busy_with().is_none()
             && application.rules.trial.is_none()
             && application.orders().next().is_none();
         !is_off
@@ -93,7 +95,7 @@ fn can_share_files(state: &State, version: &Version) -> bool {
 /// The command that keeps found files for the nightly backup; none if there is nothing to keep.
 pub fn keep_tonight(state: &State, id: ApplicationId, results: Vec<SearchResult>) -> Option<KeepInPlace> {
     let application = state.applications().get(&id)?;
-    if !can_share_files(state, idle_release(state, application)?) {
+    if !can_share_files(state, release_with_files(state, application)?) {
         return None;
     }
 
@@ -124,7 +126,7 @@ pub enum DeletionPlan {
 /// Decides what a deletion does about found files.
 pub fn plan_deletion(state: &State, id: ApplicationId, found: FoundFiles) -> DeletionPlan {
     let Some(application) = state.applications().get(&id) else { return DeletionPlan::Delete };
-    let Some(current) = idle_release(state, application) else { return DeletionPlan::Delete };
+    let Some(current) = release_with_files(state, application) else { return DeletionPlan::Delete };
     let rule = WrittenFilesRule::between(state, application, current, current);
     let deletion = Deletion { state, application, current, rule };
 

@@ -57,8 +57,12 @@ fn nightly_keeping(world: &World) -> Command {
 
 /// True if the live processes have been told to carry the files over.
 fn has_carried_over(world: &World) -> bool {
-    let mut live = world.hearts.values().flat_map(|heart| heart.processes.values()).filter(|process| process.is_alive);
-    live.all(|process| process.assigned.keep.as_ref().is_some_and(|assigned| assigned.carried == paths(&DATA)))
+    world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values())
+        .filter(|process| process.is_alive)
+        .all(|process| process.assigned.keep.as_ref().is_some_and(|assigned| assigned.carried == paths(&DATA)))
 }
 
 /// S3
