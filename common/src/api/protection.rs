@@ -114,7 +114,7 @@ pub struct ProtectionView {
     /// The services that no point has, because they have no backups.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub uncovered: BTreeSet<ServiceName>,
-    /// The paths with databases or keys that no point has, because they are not kept yet.
+    /// The paths with databases, keys, settings or uploads that no point has, because they are not kept yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unkept: BTreeSet<String>,
 }

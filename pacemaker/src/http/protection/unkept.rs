@@ -37,7 +37,7 @@ impl UnkeptFiles {
         (!files.paths.is_empty()).then_some(Self { application, files })
     }
 
-    /// The databases and keys that a command can reach in a running instance. Keeping them would end that instance.
+    /// The found files that a command can reach in a running instance. Keeping them would end that instance.
     pub(super) async fn of_instances(api: &Api, application: ApplicationId) -> Option<Self> {
         let reports = api.leader.node_reports().await.unwrap_or_default();
         let paths = api.read(|state| reported_data(state, application, &reports));

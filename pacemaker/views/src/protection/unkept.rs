@@ -134,17 +134,21 @@ pub fn keeping_job(state: &State, id: ApplicationId) -> Option<JobId> {
         .map(|job| job.id)
 }
 
-/// The paths with databases or keys that the current instances have reported, and that are not kept.
+/// The paths with databases, keys or other irreplaceable data that the current instances have reported, and that are
+/// neither kept nor disposable.
 pub fn reported_data(state: &State, id: ApplicationId, reports: &NodeReports) -> BTreeSet<String> {
-    let Some(current) = state.current_version_of(id) else {
-        return BTreeSet::new();
-    };
+    let Some(application) = state.applications().get(&id) else { return BTreeSet::new() };
+    let Some(current) = application.current_version() else { return BTreeSet::new() };
+    let rule = WrittenFilesRule::between(state, application, current, current);
 
-    state
-        .instances_of(current)
-        .filter_map(|instance| reports.usage_of(instance.id, instance.node)?.data_paths.as_ref())
-        .flatten()
-        .map(ToString::to_string)
-        .filter(|path| !current.spec.persists(path))
-        .collect()
+    let mut paths = BTreeSet::new();
+    for usage in state.instances_of(current).filter_map(|instance| reports.usage_of(instance.id, instance.node)) {
+        let data_paths = usage.data_paths.as_deref().unwrap_or_default();
+        let other_paths = usage.written.irreplaceable.iter().filter(|path| !path.is_in(data_paths));
+        paths.extend(data_paths.iter().chain(other_paths).map(ToString::to_string));
+    }
+
+    let is_disposable = |path: &str| rule.as_ref().is_some_and(|rule| rule.is_disposable(path));
+    paths.retain(|path: &String| !current.spec.persists(path) && !is_disposable(path));
+    paths
 }
