@@ -46,6 +46,7 @@ features! {
         StoppedPreviousReleases: "stopping the previous release, and starting it for a comparison",
         KeptSecrets: "rollbacks that keep replaced secrets, or wait for consent",
         ConfirmedFetches: "consent to the warnings of a deployment from a repository",
+        FoundFilesInBackups: "keeping found files before a nightly or a final backup",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",

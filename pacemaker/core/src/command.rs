@@ -101,6 +101,7 @@ commands! {
     definition::stopping { SetStopped }
     deployment { Deployment }
     deployment::found_data { KeepFoundData }
+    deployment::keep_in_place { KeepInPlace, KeepAndDelete }
     health::baseline { StartBaseline }
     health::condition { RecordTrouble }
     health::pages { RecordPages }

@@ -1,5 +1,6 @@
 //! Keeps written files before a change, or refuses the change. `pacemaker_views::definition::dropped_files` decides.
 
+pub(super) mod backups;
 pub(super) mod search;
 
 use std::time::Duration;
