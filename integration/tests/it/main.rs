@@ -87,6 +87,8 @@ mod needs;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
+mod no_data_loss;
+#[cfg(test)]
 mod notifications;
 #[cfg(test)]
 mod old_platforms;
