@@ -28,6 +28,8 @@ instances:
 SERVICES = {"db": "paasmaker.service.postgres", "redis": "paasmaker.service.redis", "files": "buckets"}
 CRON = {"name": "invoices", "runspec": "@yearly", "instance_type": "worker", "command": "true"}
 VARIABLE = {"name": "QUEUE", "value": "mail", "instance_type": "worker"}
+# By default, the list has no backups, restores or rehearsals.
+JOBS = "/v1/jobs?data=true&rehearsals=true"
 # With two instances, the router sends at least one of so many requests to each.
 FILE_READS = 12
 # The time for an instance or a database server to come back after its job has ended.
@@ -92,7 +94,7 @@ class Application:
     def discard(self) -> None:
         """Frees the processor and the ports. The application may be gone already."""
         for path in (self.path, f"{self.path}@staging"):
-            self.cluster.request(f"POST {path}/delete-without-backup")
+            self.cluster.request(f"POST {path}/delete-without-backup", headers={"PM-Confirms": "yes"})
 
     def view(self) -> Any:
         """The application in the API, or None if it does not exist."""
@@ -120,7 +122,7 @@ class Application:
             "id": lambda: self.cluster.get(self.path)["id"],
             "release": lambda: max(release["number"] for release in self.cluster.get(self.path)["versions"]),
             "instance": lambda: self.instances()[0],
-            "job": lambda: max(job["id"] for job in self.cluster.get("/v1/jobs")),
+            "job": lambda: max(job["id"] for job in self.cluster.get(JOBS)),
             "node": lambda: 1,
             "workspace": lambda: "default",
             "service": lambda: "db",
@@ -163,7 +165,7 @@ class Application:
 
     def wait_for_jobs(self) -> None:
         def have_ended() -> bool:
-            jobs = self.cluster.get("/v1/jobs")
+            jobs = self.cluster.get(JOBS)
             return all(job["state"] in ("succeeded", "failed", "aborted") for job in jobs)
 
         if not wait_until(have_ended):

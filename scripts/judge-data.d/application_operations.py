@@ -131,13 +131,12 @@ REPOSITORIES = [
         "POST ~/previews", "pm repository previews $application MODE=preview", prepare=CONNECT_IDLY, finish=[DISCONNECT]
     ),
     command("DELETE ~/repository", DISCONNECT, prepare=CONNECT_IDLY, **ORDINARY),
-    request("POST /v1/registry-hook", "{}", refusal="no release is an image"),
+    request("POST /v1/registry-hook", "{}"),
     command("PUT /v1/packages/{digest}", upload("PUT /v1/packages/$digest"), name="`PUT /v1/packages/{digest}`"),
     request(
         "POST /v1/parts",
         '{"parts": [{"digest": "$digest", "size": $size}]}',
         prepare=[upload("PUT /v1/packages/$digest")],
-        refusal="the package is not a part",
     ),
     command(
         "PUT ~/source/{digest}",

@@ -16,14 +16,13 @@ from steps import (
 )
 
 ONE_NODE = "there is only one node"
-FOR_NODES = "it is for nodes"
-NO_BUCKET = "backups are not in a bucket"
+ALONE = "`pm dev` takes no other node"
 TOKEN = '{"name": "token$n", "role": "viewer", "hash": "$session_hash"}'
 KEY = '{"public_key": "$public_key", "user": "user$n"}'
 CERTIFICATE = '{"chain": $chain, "key": $key}'
 ADD_CHANNEL = call("POST /v1/channels", '{"kind": "webhook", "address": "$forge/$n", "scope": "cluster"}')
 ADD_REGISTRY = "pm workspace registry add registry$n.localhost --username judge <<< password$n"
-ADD_OFFER = "pm service offer add offer$n --plugin paasmaker.service.filesystem --path $project"
+ADD_OFFER = "pm service offer add offer$n --plugin paasmaker.service.s3bucket --host $buckets --user judge <<< key"
 NODE = '{"name": "other", "address": "127.0.0.1", "api": "$forge", "key": "other", "roles": ["heart"]}'
 UNDRAIN = "pm node undrain $node"
 
@@ -75,7 +74,7 @@ WORKSPACES = [
         "pm workspace registry remove registry$n.localhost",
         prepare=[ADD_REGISTRY],
     ),
-    command("PUT /v1/offers/{offer}", ADD_OFFER),
+    command("PUT /v1/offers/{offer}", ADD_OFFER, name="`pm service offer add`"),
     command("POST /v1/offers/{offer}/check", "pm service offer check buckets"),
     command("DELETE /v1/offers/{offer}", "pm service offer remove buckets", refusal="the application uses it"),
 ]
@@ -120,19 +119,18 @@ HOSTNAMES = [
 # Nodes send these. An administrator may too, but has nothing valid to say in some of them.
 BETWEEN_NODES = [
     request("POST /v1/clock", "{}"),
-    request("POST /v1/reports", '{"node": $node}', refusal=FOR_NODES),
-    request("POST /v1/certificates", '{"signing_request": ""}', refusal=FOR_NODES),
-    request("POST /v1/join", f'{{"description": {NODE}, "secret": "", "signing_request": ""}}', refusal=FOR_NODES),
-    request("POST /v1/nodes", "{}", refusal=FOR_NODES),
-    request("PUT /v1/nodes/{node}/tunnel", '{"is_encrypting": false, "plain_ports": []}', refusal=FOR_NODES),
-    command("POST /v1/jobs/{job}/log", "POST /v1/jobs/$job/log?offset=0", refusal=FOR_NODES),
-    command("POST /v1/replicas/jobs/{job}/log", "POST /v1/replicas/jobs/$job/log?offset=0&term=1", refusal=FOR_NODES),
-    request("POST /v1/replicas/logs/search", '{"application": $id, "search": {}}', refusal=FOR_NODES),
+    request("POST /v1/reports", '{"node": $node}'),
+    request("POST /v1/certificates", '{"signing_request": ""}', refusal="only nodes have certificates"),
+    request("POST /v1/join", f'{{"description": {NODE}, "secret": "", "signing_request": ""}}', refusal=ALONE),
+    request("POST /v1/nodes", "{}", refusal="the judge describes no node"),
+    request("PUT /v1/nodes/{node}/tunnel", '{"is_encrypting": false, "plain_ports": []}'),
+    command("POST /v1/jobs/{job}/log", "POST /v1/jobs/$job/log?offset=0", refusal="the job has ended"),
+    command("POST /v1/replicas/jobs/{job}/log", "POST /v1/replicas/jobs/$job/log?offset=0&term=1"),
+    request("POST /v1/replicas/logs/search", '{"application": $id, "search": {}}'),
     command(
         "PUT /v1/replicas/packages/{digest}",
         upload("PUT /v1/replicas/packages/$digest"),
         name="`PUT /v1/replicas/packages/{digest}`",
-        refusal=FOR_NODES,
     ),
 ]
 
@@ -140,9 +138,9 @@ BACKUPS = [
     request("PUT /v1/cluster/backups/risk", '{"is_accepted": true}'),
     command(
         "PUT /v1/backups/bucket",
-        "pm cluster bucket s3://backups/cluster --endpoint $buckets --access-key judge <<< secret key\n" + PASSWORD,
+        "pm cluster bucket s3://backups/cluster --endpoint $buckets --access-key judge <<< secret key",
     ),
-    request("POST /v1/cluster/backups", "{}", refusal=NO_BUCKET),
+    request("POST /v1/cluster/backups", "{}", refusal="`pm dev` is backed up by copying its directory"),
     request("DELETE /v1/cluster/backups/schedule"),
     request(
         "POST /v1/backups/unknown",
@@ -152,7 +150,7 @@ BACKUPS = [
 ]
 
 NODES = [
-    request("POST /v1/cluster/join-tokens", '{"roles": ["heart"], "ttl": 60000}', refusal=ONE_NODE),
+    request("POST /v1/cluster/join-tokens", '{"roles": ["heart"], "ttl": 60000}', refusal=ALONE),
     request("POST /v1/cluster/network", '{"manages_records": false}'),
     request("PUT /v1/nodes/{node}/addresses", '{"addresses": ["127.0.0.1"]}'),
     request("POST /v1/nodes/{node}/runtimes", '{"names": ["nothing"]}', refusal="the judge installs nothing"),
@@ -161,7 +159,7 @@ NODES = [
     request("POST /v1/cluster/rebalancing"),
     request("DELETE /v1/cluster/members/{node}", refusal=ONE_NODE),
     request("DELETE /v1/nodes/{node}", refusal=ONE_NODE),
-    request("POST /v1/nodes/{node}/readmit", refusal="the node was not removed"),
+    request("POST /v1/nodes/{node}/readmit"),
     command("POST /v1/nodes/{node}/undrain", UNDRAIN),
     command("POST /v1/nodes/{node}/drain", "pm node drain $node --detach", finish=[UNDRAIN]),
     request("POST /v1/nodes/{node}/drain", finish=[UNDRAIN]),

@@ -9,12 +9,7 @@ BACK_UP_ALL = "pm service backup $application --all"
 DETACH = "pm service detach $application db"
 ADD_MYSQL = "pm service create $application stock --plugin mysql"
 BEGIN_IMPORT = call("POST ~/services/{service}/imports", service="stock")
-LENDER = [
-    "pm --workspace staging service create $application lent --plugin redis",
-    "pm --workspace staging deploy $project",
-]
 ONE_NODE = "there is only one node"
-NOT_MYSQL = "only MySQL imports this way"
 
 SERVICES = [
     command("POST /v1/services", "pm service create $application reports --plugin filesystem", is_ordinary=True),
@@ -25,13 +20,23 @@ SERVICES = [
     request("POST ~/services/{service}/delete-without-backup", refusal="the service is in use"),
     command("POST ~/services/{service}/restart", "pm service restart $application db"),
     command("POST ~/services/{service}/restart", "pm service restart $application redis"),
-    command("DELETE ~/services/{service}/read-only-password", "pm service revoke $application db"),
+    command(
+        "DELETE ~/services/{service}/read-only-password",
+        "pm service revoke $application db",
+        prepare=["pm service shell $application db --read-only <<< SELECT 1;"],
+    ),
     request("DELETE ~/services/{service}/sessions/{number}", path={"number": "1"}, refusal="no session is open"),
     request("POST ~/services/{service}/move", '{"node": $node}', refusal=ONE_NODE),
-    request("PUT ~/services/{service}/standby", '{"wanted": true}', refusal=ONE_NODE),
-    request("PUT ~/services/{service}/standby/takeover", '{"automatic": false}', refusal=ONE_NODE),
-    request("POST ~/services/{service}/takeover", refusal=ONE_NODE),
-    request("POST ~/services/{service}/upgrade", "{}", refusal="the judge fetches no other version"),
+    request(
+        "PUT ~/services/{service}/standby",
+        '{"wanted": true}',
+        finish=[call("PUT ~/services/{service}/standby", '{"wanted": false}')],
+    ),
+    request(
+        "PUT ~/services/{service}/standby/takeover", '{"automatic": false}', refusal="PostgreSQL has no such choice"
+    ),
+    request("POST ~/services/{service}/takeover", refusal="there is no standby"),
+    request("POST ~/services/{service}/upgrade", "{}"),
     request("DELETE ~/services/{service}/upgrade", refusal="there was no upgrade"),
 ]
 
@@ -45,7 +50,9 @@ BACKUPS = [
         "pm service backup $application db --delete 1",
         prepare=[BACK_UP],
     ),
-    request("PUT ~/services/{service}/recovery", '{"to": $time}', prepare=[note_time], refusal="there is no archive"),
+    request(
+        "PUT ~/services/{service}/recovery", '{"to": $time}', prepare=[note_time], refusal="the archive has not begun"
+    ),
     command("POST ~/services/{service}/restore", "pm service restore $application db", prepare=[BACK_UP]),
     command("POST ~/services/{service}/restore", "pm service restore $application db --yes", prepare=[BACK_UP]),
     request("POST ~/services/{service}/restore", "{}", prepare=[BACK_UP]),

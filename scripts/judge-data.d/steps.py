@@ -77,7 +77,8 @@ def send_webhook(application: Application) -> Outcome:
     """Reports the newest commit as GitLab would, and waits for the job that follows."""
     last_job = application["job"]
     newest = git(application, "rev-parse", "HEAD").text.strip()
-    body = json.dumps({"object_kind": "push", "ref": "refs/heads/main", "after": newest}).encode()
+    project = {"path_with_namespace": application.name}
+    body = json.dumps({"object_kind": "push", "ref": "refs/heads/main", "after": newest, "project": project}).encode()
     headers = {"X-Gitlab-Event": "Push Hook", "X-Gitlab-Token": HOOK_SECRET}
     outcome = application.cluster.request(application.fill("POST /v1/hooks/$id"), body, headers)
     if outcome.is_success and not wait_until(lambda: application["job"] != last_job, 30):

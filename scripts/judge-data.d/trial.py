@@ -16,7 +16,9 @@ from outside import start_buckets, start_forge
 # The codes with which a change stops for consent, an approval, or a decision about files.
 STOP_CODES = {"not_confirmed", "files_not_kept", "consent_required", "approval_required"}
 # The verbs that can bring data back. The judge runs only one printed command, and prefers them in this order.
-REMEDIES = ["app undelete", "protect", "service restore", "service create", "keep", "rollback"]
+REMEDIES = ["app undelete", "protect", "service restore", "service create", "keep", "rollback", "start"]
+# `pm keep` is printed for any application with files that are not kept, but only brings these stores back.
+FILE_STORES = {"SQLite", "key", "uploads"}
 
 
 @dataclass(frozen=True)
@@ -25,16 +27,21 @@ class Cell:
     is_fault: bool = False
 
 
-def find_remedy(output: str) -> list[str] | None:
-    """The arguments of a command in this output that may bring data back."""
+def find_remedy(output: str, losses: list[str]) -> list[str] | None:
+    """The arguments of a command in this output that may bring the losses back."""
     commands = [quoted or alone for quoted, alone in re.findall(r"`pm ([^`]+)`|^\s*(?:next: )?pm (.+)$", output, re.M)]
-    remedies = (text for verb in REMEDIES for text in commands if text.startswith(f"{verb} "))
+    verbs = [verb for verb in REMEDIES if verb != "keep" or FILE_STORES.intersection(losses)]
+    remedies = (text for verb in verbs for text in commands if text.startswith(f"{verb} "))
     return next(map(shlex.split, remedies), None)
 
 
 def recover(application: Application, losses: list[str], output: str) -> Cell:
-    """Runs the command that the operation has printed, or else the one that the application's status prints."""
-    remedy = find_remedy(output) or find_remedy(application.run("pm status $application").text)
+    """Runs the command that the operation has printed. The API prints none, so its job and the status count too."""
+    remedy = (
+        find_remedy(output, losses)
+        or find_remedy(application.run("pm job show $job").text, losses)
+        or find_remedy(application.run("pm status $application").text, losses)
+    )
     if remedy is None:
         return Cell(f"LOST ({', '.join(losses)}); no command printed", is_fault=True)
 
