@@ -180,7 +180,11 @@ SETTINGS = [
     command("POST ~/revealed-variables", "pm env get $application QUEUE --type worker", **ORDINARY),
     request("PUT /v1/jobs/{job}/findings", "[]"),
     command("PUT ~/proof-schedule", "pm app recovery $application --every off"),
-    command("POST ~/rehearsals", "pm release rehearse $application $release", refusal="`pm dev` is not isolated"),
+    command(
+        "POST ~/rehearsals",
+        "pm release rehearse $application $release",
+        prepare=["pm service backup $application --all"],
+    ),
 ]
 
 PROTECTION = [

@@ -131,7 +131,7 @@ class Cluster:
             self.pm(["dev", "--stop"])
 
     def record(self, text: str) -> None:
-        with (self.directory / "transcript.txt").open("a") as transcript:
+        with (self.directory / "transcript.txt").open("a", errors="backslashreplace") as transcript:
             print(text.rstrip(), file=transcript)
 
     def run(self, command: list[str], stdin: str = "", environment: dict[str, str] | None = None) -> Outcome:
@@ -144,7 +144,8 @@ class Cluster:
                 input=stdin,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                text=True,
+                # An export of Redis is not text.
+                errors="surrogateescape",
                 timeout=TIMEOUT_SECONDS,
             )
         except subprocess.TimeoutExpired as error:

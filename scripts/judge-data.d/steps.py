@@ -118,7 +118,7 @@ def export(service: str) -> Step:
 
 def import_export(service: str) -> Callable[[Application], Outcome]:
     def step(application: Application) -> Outcome:
-        with open(str(application["export"])) as file:
+        with open(str(application["export"]), errors="surrogateescape", newline="") as file:
             return application.cluster.pm(["service", "import", application.name, service], file.read())
 
     return step
