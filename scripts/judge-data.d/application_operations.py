@@ -184,6 +184,7 @@ SETTINGS = [
         "POST ~/rehearsals",
         "pm release rehearse $application $release",
         prepare=["pm service backup $application --all"],
+        refusal="the proof of recovery finds files that no backup has",
     ),
 ]
 
