@@ -158,14 +158,7 @@ impl Contents {
     /// # Errors
     /// If a file cannot be read.
     pub fn fingerprints(&self, directory: &Path, max_entries: usize) -> io::Result<BTreeMap<String, u32>> {
-        let mut entries = &self.entries[..];
-        for name in directory.iter().filter(|name| *name != ".") {
-            entries = match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
-                Some(EntryKind::Directory { entries: inner, .. }) => inner,
-                Some(_) | None => &[],
-            };
-        }
-
+        let entries = self.entries_of(directory);
         let directory = self.directory.join(directory);
         if entries.len() > max_entries {
             return Ok([(String::new(), fingerprint(&directory, entries)?)].into());
@@ -178,6 +171,35 @@ impl Contents {
                 Ok((name, fingerprint(&directory, std::slice::from_ref(entry))?))
             })
             .collect()
+    }
+
+    /// The regular files at any depth below a directory, relative to that directory.
+    pub fn files_below(&self, directory: &Path) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        let mut pending = vec![(PathBuf::new(), self.entries_of(directory))];
+        while let Some((parent, entries)) = pending.pop() {
+            for entry in entries {
+                let path = parent.join(&entry.name);
+                match &entry.kind {
+                    EntryKind::Directory { entries, .. } => pending.push((path, entries.as_slice())),
+                    EntryKind::File { .. } => files.push(path),
+                    EntryKind::Link { .. } => {}
+                }
+            }
+        }
+        files
+    }
+
+    /// The entries of a directory; none if there is no such directory.
+    fn entries_of(&self, directory: &Path) -> &[Entry] {
+        let mut entries = &self.entries[..];
+        for name in directory.iter().filter(|name| *name != ".") {
+            entries = match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
+                Some(EntryKind::Directory { entries: inner, .. }) => inner,
+                Some(_) | None => &[],
+            };
+        }
+        entries
     }
 
     /// The paths that were left out only because of `.gitignore`, without the contents of directories.

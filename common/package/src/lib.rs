@@ -26,6 +26,7 @@ mod macos;
 mod pack;
 mod parts;
 mod rules;
+mod sensitive;
 mod split;
 #[cfg(target_os = "linux")]
 mod unpack;
@@ -42,6 +43,7 @@ pub use left_out::{Reason, SkippedFile};
 pub use limits::Limits;
 pub use pack::{IMAGES_DIRECTORY, Packed};
 pub use parts::{KnownParts, PackedParts};
+pub use sensitive::SensitiveContent;
 #[cfg(target_os = "linux")]
 pub use unpack::{
     ArchiveKind, Assembly, ImageTree, Owners, Sharing, UnpackError, UnpackSummary, assemble, extract, unpack,

@@ -55,6 +55,7 @@ pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> R
 
     let mut process = TarProcess::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let write_error = |error: io::Error| failed(format!("could not write the archive: {error}"));
+    // Sites recognize these archives by the blank gzip header and the format of `tar`: see `package::SensitiveContent`.
     let mut encoder = GzEncoder::new(output, Compression::default());
     if let Some(mut archive) = process.child.stdout.take() {
         io::copy(&mut archive, &mut encoder).map_err(write_error)?;
