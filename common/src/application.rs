@@ -9,6 +9,7 @@ pub mod image;
 mod image_path;
 pub mod keep;
 pub mod overlap;
+pub mod public_files;
 pub mod written;
 
 use std::collections::BTreeMap;
@@ -196,6 +197,10 @@ pub struct InstanceTypeSpec {
     pub directory: Option<String>,
     /// Set for a type that serves the `static` files of another, instead of running its program.
     pub static_files: Option<StaticFiles>,
+    /// The URL paths of files that are served although they have secrets or data, and of kept pages that may run
+    /// scripts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_files: Vec<String>,
     /// How to run an instance.
     pub runtime: RuntimeSpec,
     /// Scripts that run in the instance's directory before each start that the cluster orders, but not when the

@@ -141,6 +141,9 @@ pub struct AssignedInstance {
     /// The directories to serve instead of running the program, by the beginning of a URL's path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub static_files: BTreeMap<String, String>,
+    /// The URL paths of the files that its site publishes on purpose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_files: Vec<String>,
     /// The time without requests after which the heart stops it, until a router asks for it.
     pub sleep: Option<Span>,
     /// The application's variables, overridden by those of the type, and then by settings.

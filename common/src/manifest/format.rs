@@ -15,6 +15,7 @@ use super::limits::{
 use super::runtime::image;
 use super::shape::{Key, List, Shape, Table};
 use super::{quantity, rule};
+use crate::application::public_files;
 
 /// The only version of the format.
 pub(super) const FORMAT: u64 = 1;
@@ -190,6 +191,11 @@ static INSTANCE: Table = Table(&[
         "Directories that the node serves, by the beginning of a URL's path: {/static: public/assets}.",
         Shape::Free,
     ),
+    Key::optional(
+        public_files::KEY,
+        "The URL paths of keys, dumps and databases to serve on purpose, and of kept pages that may run scripts.",
+        Shape::OneOrList(&PUBLIC_FILES),
+    ),
     Key::required("runtime", "How to run an instance.", Shape::Plugin(&plugins::RUNTIME)),
     Key::optional(
         "startup",
@@ -267,6 +273,8 @@ static INSTANCE: Table = Table(&[
     Key::optional("limits", "The resources that an instance may use, and the limits on requests.", Shape::Map(&LIMITS)),
     Key::optional("crons", "Requests and commands that run on a schedule.", Shape::List(&CRONS)),
 ]);
+
+static PUBLIC_FILES: List = List::new(Shape::Text(&rule::PUBLIC_FILE), 0..=public_files::PATHS_MAX);
 
 static HOSTNAMES: List = List::new(Shape::Text(&rule::HOSTNAME), 0..=HOSTNAMES_MAX);
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::service::settings::canonical_name;
 use super::tree::{Content, Entry, Node, Scalar};
-use crate::application::{InstanceTypeSpec, Program};
+use crate::application::{InstanceTypeSpec, Program, public_files};
 use crate::id::{InstanceTypeName, ServiceName};
 use crate::size::ByteSize;
 
@@ -36,7 +36,7 @@ const VALUE_MAX_BYTES: usize = 4096;
 /// The keys that can be overridden, for messages.
 pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, \
     keep_warm, exclusive, stop.signal, stop.grace, https.redirect, hsts, timeouts.answer, timeouts.idle, compress, \
-    buffer_uploads, and the manifest's keys below health, limits and scale, such as scale.max";
+    buffer_uploads, public_files, and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
 ///
@@ -60,8 +60,17 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [name] if is_application_key(name) => Ok(key),
         [
-            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | "exclusive"
-            | "compress" | BUFFER_UPLOADS_KEY,
+            "command"
+            | "port"
+            | "health"
+            | "scale"
+            | "sleep"
+            | "start_timeout"
+            | "auto_update"
+            | "exclusive"
+            | "compress"
+            | BUFFER_UPLOADS_KEY
+            | public_files::KEY,
         ]
         | ["https", "redirect" | "hsts"]
         | ["timeouts", "answer" | "idle"]
@@ -164,8 +173,13 @@ fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
         _ => key.split('.').collect(),
     };
 
-    let scalar = Scalar { text: value.to_owned(), plain: true };
-    with_value(node, &path, (!is_off).then(|| node.with(Content::Scalar(scalar))))
+    let scalar = |text: &str| node.with(Content::Scalar(Scalar { text: text.to_owned(), plain: true }));
+    let replacement = if key == public_files::KEY {
+        node.with(Content::List(value.split(',').map(str::trim).map(scalar).collect()))
+    } else {
+        scalar(value)
+    };
+    with_value(node, &path, (!is_off).then_some(replacement))
 }
 
 /// A copy of a mapping in which a path has another value, or none.

@@ -208,6 +208,7 @@ fn instance_type(node: &Node, env: &BTreeMap<String, String>, directory: Option<
         sleep: optional_span(Some(node), "sleep")?,
         directory: node.get("directory").map(text).transpose()?,
         static_files: None,
+        public_files: serving::public_files(node)?,
         rules: routing::rules(node)?,
         runtime,
         sandbox: image::sandbox(node)?,

@@ -99,6 +99,13 @@ pub(super) static DOCUMENT_ROOT: Rule = Rule {
     pattern: Some(r"^[^/]"),
 };
 
+/// A file or directory of a site.
+pub(super) static PUBLIC_FILE: Rule = Rule::new("the path of a URL without patterns, such as `/sample.db`", |text| {
+    check_length(text, URI_MAX_BYTES)?;
+    let has_parent = text.split('/').any(|part| part == "..");
+    require(!text.is_empty() && !has_parent && !text.contains('*') && !text.contains(char::is_control))
+});
+
 /// The directory in which processes see the package.
 pub(super) static HOME: Rule =
     Rule { expected: "an absolute path, such as /app or /home/dotcloud", check: check_home, pattern: Some(r"^/[^/]") };

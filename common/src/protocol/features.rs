@@ -46,6 +46,7 @@ features! {
         HeldPreviews: "deploying a preview that was held back",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
+        PublicFiles: "publishing files with `public_files`",
         FailedServices: "failing a job whose services cannot be provided",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",

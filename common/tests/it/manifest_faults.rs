@@ -61,9 +61,9 @@ fn error_is_rendered_with_its_line_and_a_caret() {
     assert_eq!(
         rendered,
         "manifest.yml:6:5: instances[0].qantity: unknown key `qantity`; did you mean `quantity`? (allowed here: name, \
-         quantity, scale, sleep, directory, static, runtime, startup, placement, hostnames, standalone, port, public, \
-         aliases, after, own_network, allow_from, exclusive, env, health, stop, timeouts, https, routes, routes_from, \
-         redirects, access, sticky, compress, buffer_uploads, protocol, tcp, limits, crons)\n  \
+         quantity, scale, sleep, directory, static, public_files, runtime, startup, placement, hostnames, standalone, \
+         port, public, aliases, after, own_network, allow_from, exclusive, env, health, stop, timeouts, https, routes, \
+         routes_from, redirects, access, sticky, compress, buffer_uploads, protocol, tcp, limits, crons)\n  \
          6 |     qantity: 2\n    |     ^\n"
     );
 }

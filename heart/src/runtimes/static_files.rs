@@ -59,6 +59,7 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
     if is_immutable(start.assigned) {
         arguments.extend(["--files", "immutable"].map(str::to_owned));
     }
+    arguments.extend(static_site::exposure_arguments(start.assigned));
     Ok(arguments)
 }
 

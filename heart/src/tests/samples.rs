@@ -86,6 +86,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         standalone_wait: Span::seconds(5),
         directory: None,
         static_files: BTreeMap::new(),
+        public_files: Vec::new(),
         sleep: None,
         cron_key: None,
         hostname: None,

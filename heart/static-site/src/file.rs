@@ -12,6 +12,7 @@ use common::digest::Hasher;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat, openat2};
 use rustix::io::Errno;
 
+use super::exposure::{Exposure, ExposureRules};
 use super::{Site, rules, secret};
 
 /// The names of the file that tells the platform how to run the project. Other private files have names that begin
@@ -44,12 +45,11 @@ pub(super) struct Root {
     /// The root's path in the project; empty if it is the project itself.
     subpath: PathBuf,
     package: Option<String>,
-    /// True for a site with PHP, whose databases have its users' data. A static site may publish a database.
-    hides_databases: bool,
+    exposure: ExposureRules,
     /// The persistent directories, to which links may lead too.
     data: Option<(PathBuf, OwnedFd)>,
-    /// The tags by path, with the version of the file that was hashed. A manifest has no tag, because it is not served.
-    tags: HashMap<String, (FileVersion, Option<String>)>,
+    /// The tags by path, with the version of the file that was hashed, and how visitors get that version.
+    tags: HashMap<String, (FileVersion, String, Exposure)>,
 }
 
 /// Identifies a version of a file while this process is running.
@@ -80,6 +80,8 @@ pub(super) struct OpenFile {
     pub(super) size: u64,
     /// The `ETag`, with its quotation marks.
     pub(super) tag: String,
+    /// True if a visitor may have uploaded it.
+    pub(super) is_upload: bool,
 }
 
 /// What is at a path.
@@ -105,7 +107,7 @@ impl Root {
             project: openat(CWD, &site.project, flags, Mode::empty())?,
             subpath: site.document_root.components().filter(|component| *component != Component::CurDir).collect(),
             package: site.package.clone(),
-            hides_databases: site.php.is_some(),
+            exposure: ExposureRules::of(site),
             data: match &site.data {
                 Some(data) => Some((data.clone(), openat(CWD, data, flags, Mode::empty())?)),
                 None => None,
@@ -123,8 +125,7 @@ impl Root {
     /// Opens `relative`. Links that lead out of the project, pipes and devices are treated as missing.
     pub(super) fn find(&mut self, relative: &str) -> SitePath {
         let is_manifest = self.subpath.as_os_str().is_empty() && MANIFEST_FILES.contains(&relative);
-        let is_private_database = self.hides_databases && secret::is_database(relative);
-        if is_manifest || is_private_database || rules::FILES.contains(&relative) {
+        if is_manifest || rules::FILES.contains(&relative) {
             return SitePath::Nothing;
         }
 
@@ -138,8 +139,10 @@ impl Root {
             }
         };
         match self.tag(&file, relative, FileVersion::of(&metadata)) {
-            Ok(Some(tag)) => SitePath::File(OpenFile { size: metadata.len(), file, tag }),
-            Ok(None) => SitePath::Nothing,
+            Ok((_, Exposure::Refused)) => SitePath::Nothing,
+            Ok((tag, exposure)) => {
+                SitePath::File(OpenFile { size: metadata.len(), file, tag, is_upload: exposure == Exposure::Upload })
+            }
             Err(error) => {
                 log_unreadable(relative, &error);
                 SitePath::Nothing
@@ -211,15 +214,20 @@ impl Root {
     }
 
     /// The tag of a file. It is the same wherever the same version runs, but changes if a startup command writes
-    /// something else. None for a manifest.
-    fn tag(&mut self, file: &File, relative: &str, version: FileVersion) -> io::Result<Option<String>> {
-        if let Some((cached, tag)) = self.tags.get(relative)
+    /// something else. Also returns how visitors get the file. An unchanged file is not read again.
+    fn tag(&mut self, file: &File, relative: &str, version: FileVersion) -> io::Result<(String, Exposure)> {
+        if let Some((cached, tag, exposure)) = self.tags.get(relative)
             && *cached == version
         {
-            return Ok(tag.clone());
+            return Ok((tag.clone(), *exposure));
         }
 
+        let exposure = self.exposure.judge(file, relative, version.size)?;
         let mut hasher = Hasher::default();
+        if exposure == Exposure::Upload {
+            // Browsers must not reuse a response that had other headers.
+            hasher.update(b"upload");
+        }
         if version.size > HASHED_MAX_BYTES {
             self.hash_large(&mut hasher, file, relative, version.size)?;
         } else {
@@ -227,13 +235,12 @@ impl Root {
         }
         let digest = hasher.finish();
         let tag = format!("\"{}\"", &digest.as_str()[..TAG_CHARACTERS]);
-        let tag = (!secret::is_manifest(file, version.size)?).then_some(tag);
 
         if self.tags.len() >= CACHED_TAGS_MAX {
             self.tags.clear();
         }
-        self.tags.insert(relative.to_owned(), (version, tag.clone()));
-        Ok(tag)
+        self.tags.insert(relative.to_owned(), (version, tag.clone(), exposure));
+        Ok((tag, exposure))
     }
 
     /// The package and the path determine the content of a file, unless a startup command has changed it. Hashing some

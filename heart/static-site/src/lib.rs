@@ -5,6 +5,8 @@
 //! and `response` answers according to the site's `rules`. `php` passes requests for pages to php-fpm. There is one
 //! thread, and every connection has a memory limit, so hundreds of sites fit on a small node.
 //!
+//! `exposure` refuses files with secrets or data, and `uploads` keeps the scripts of kept files from running.
+//!
 //! tower-http's `ServeDir` would not help much: it follows links out of the application, and derives `ETag` and
 //! `Last-Modified` from a file's time, so browsers would keep a page after a rollback.
 
@@ -12,6 +14,7 @@ mod access;
 mod body;
 mod compression;
 mod content_type;
+mod exposure;
 mod file;
 mod mounts;
 mod path;
@@ -19,6 +22,7 @@ mod php;
 mod response;
 mod rules;
 mod secret;
+mod uploads;
 mod visitor;
 
 use std::cell::RefCell;
@@ -55,6 +59,7 @@ use response::Files;
 use visitor::Visitor;
 
 pub use access::unsupported_rules;
+pub use exposure::exposure_arguments;
 pub use mounts::mount_arguments;
 
 /// The variable that names the directory for the sessions of PHP. Without it, they are temporary files.
@@ -90,6 +95,10 @@ pub struct Site {
     pub php: Option<PathBuf>,
     /// Directories to serve instead of the root, each below the beginning of a URL's path.
     pub mounts: Vec<(String, PathBuf)>,
+    /// The kept paths, relative to the project. Visitors may have uploaded their files, like those in `data`.
+    pub kept: Vec<PathBuf>,
+    /// The URL paths of the files that are published on purpose.
+    pub public_files: Vec<String>,
     /// True if all files come from the package, so that routers may cache them. Ignored with PHP and mounts.
     pub is_immutable: bool,
 }
@@ -180,6 +189,8 @@ fn site(arguments: &[OsString]) -> Option<Site> {
             [flag, data] if flag == "--data" => site.data = Some(data.into()),
             [flag, program] if flag == "--php" => site.php = Some(program.into()),
             [flag, files] if flag == "--files" => site.is_immutable = files == "immutable",
+            [flag, path] if flag == exposure::KEPT_OPTION => site.kept.push(path.into()),
+            [flag, path] if flag == exposure::PUBLIC_OPTION => site.public_files.push(path.to_str()?.to_owned()),
             [flag, mount] if flag == mounts::OPTION => {
                 let (prefix, directory) = mount.to_str()?.split_once('=')?;
                 site.mounts.push((prefix.to_owned(), directory.into()));
@@ -404,7 +415,11 @@ fn serve_connection(
     let pages = Rc::clone(pages);
     let service = service_fn(move |request| {
         let pages = Rc::clone(&pages);
-        async move { Ok::<_, Infallible>(pages.respond(request, client).await) }
+        async move {
+            let mut response = pages.respond(request, client).await;
+            uploads::confine(&mut response);
+            Ok::<_, Infallible>(response)
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use common::application::public_files::normalize;
+use common::assignment::AssignedInstance;
 use common::routing_table::is_below;
 use http::{HeaderValue, Request, Response, StatusCode};
 
 use super::body::ResponseBody;
+use super::exposure::exposure_arguments;
 use super::file::Root;
 use super::response::{self, Files};
 use super::visitor::Visitor;
@@ -19,12 +22,14 @@ use super::{Error, Site};
 /// The option of `pm static` for each directory, as in `--mount /static=public/assets`.
 pub(super) const OPTION: &str = "--mount";
 
-/// The command that serves these directories.
-pub fn mount_arguments(pm: &Path, directories: &BTreeMap<String, String>) -> Vec<String> {
+/// The command that serves the `static` directories of an instance.
+pub fn mount_arguments(pm: &Path, assigned: &AssignedInstance) -> Vec<String> {
     let start = [&*pm.to_string_lossy(), "static", "--root", "."].map(str::to_owned);
-    let mounts =
-        directories.iter().flat_map(|(prefix, directory)| [OPTION.to_owned(), format!("{prefix}={directory}")]);
-    start.into_iter().chain(mounts).collect()
+    let mounts = assigned
+        .static_files
+        .iter()
+        .flat_map(|(prefix, directory)| [OPTION.to_owned(), format!("{prefix}={directory}")]);
+    start.into_iter().chain(mounts).chain(exposure_arguments(assigned)).collect()
 }
 
 /// The directories, by the beginning of a URL's path.
@@ -33,17 +38,12 @@ pub(super) struct Mounts(BTreeMap<String, RefCell<Files>>);
 impl Mounts {
     /// Opens the directories of a site, and creates the missing ones. None if the site has no mounts.
     pub(super) fn open(site: &Site) -> Result<Option<Self>, Error> {
-        let open = |directory: &Path| -> io::Result<Files> {
-            std::fs::create_dir_all(directory)?;
-            // Symlinks in the directory cannot resolve to the application's other files.
-            Ok(Files::without_rules(Root::open(&Site::of(directory.canonicalize()?.as_os_str()))?))
-        };
-
         let mounts = site
             .mounts
             .iter()
             .map(|(prefix, root)| {
-                let files = open(root).map_err(|source| Error::Root { root: root.clone(), source })?;
+                let files =
+                    open_mount(site, prefix, root).map_err(|source| Error::Root { root: root.clone(), source })?;
                 Ok((prefix.clone(), RefCell::new(files)))
             })
             .collect::<Result<BTreeMap<_, _>, Error>>()?;
@@ -68,4 +68,27 @@ impl Mounts {
         }
         response::respond(&mut files.borrow_mut(), &request, Visitor::of(&request, client))
     }
+}
+
+/// Opens one directory as a site of its own, so that its links cannot lead to the application's other files.
+fn open_mount(site: &Site, prefix: &str, directory: &Path) -> io::Result<Files> {
+    let project = site.project.canonicalize()?;
+    let path = project.join(directory);
+    std::fs::create_dir_all(&path)?;
+    let mut mount = Site::of(path.canonicalize()?.as_os_str());
+
+    mount.kept = site.kept.iter().map(|kept| project.join(kept)).collect();
+    // Only the directory of a service has an absolute path.
+    if directory.is_absolute() {
+        mount.kept.push(path);
+    }
+
+    for public in &site.public_files {
+        if is_below(prefix, public.trim_end_matches('/')) {
+            mount.public_files.push("/".to_owned());
+        } else if is_below(public, prefix) {
+            mount.public_files.push(normalize(&public[prefix.len()..]));
+        }
+    }
+    Ok(Files::without_rules(Root::open(&mount)?))
 }

@@ -21,6 +21,7 @@ use super::content_type::content_type;
 use super::file::{OpenFile, PathKind, Root, SitePath, read_text};
 use super::path::RequestPath;
 use super::rules::{self, RuleOutcome, Rules};
+use super::uploads::Upload;
 use super::visitor::Visitor;
 
 /// The file that is served for a directory.
@@ -204,7 +205,11 @@ fn not_found(site: &mut Files) -> Response<ResponseBody> {
         return text(StatusCode::NOT_FOUND, "not found");
     };
     let size = page.size;
+    let is_upload = page.is_upload;
     let mut response = file_response(page, StatusCode::NOT_FOUND, NOT_FOUND_PAGE, 0, size);
+    if is_upload {
+        response.extensions_mut().insert(Upload::named(NOT_FOUND_PAGE));
+    }
     site.rules.add_headers(NOT_FOUND_PAGE, response.headers_mut());
     response
 }
@@ -233,6 +238,7 @@ fn send(site: &mut Files, file: OpenFile, name: &str, visitor: Visitor<'_>) -> R
 
     let headers = visitor.headers;
     let tag = file.tag.clone();
+    let is_upload = file.is_upload;
     if headers.contains_key(IF_MATCH) && !has_tag(headers, IF_MATCH, |etag| etag == tag) {
         return text(StatusCode::PRECONDITION_FAILED, "the file has changed");
     }
@@ -270,6 +276,9 @@ fn send(site: &mut Files, file: OpenFile, name: &str, visitor: Visitor<'_>) -> R
 
     if is_compressible {
         set(&mut response, VARY, "Accept-Encoding");
+    }
+    if is_upload {
+        response.extensions_mut().insert(Upload::named(name));
     }
     site.rules.add_headers(name, response.headers_mut());
     response

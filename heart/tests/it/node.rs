@@ -351,6 +351,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         standalone_wait: Span::seconds(1),
         directory: None,
         static_files: BTreeMap::new(),
+        public_files: Vec::new(),
         sleep: None,
         cron_key: None,
         hostname: None,

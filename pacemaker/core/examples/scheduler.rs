@@ -397,6 +397,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
             sleep: None,
             directory: None,
             static_files: None,
+            public_files: Vec::new(),
             crons: Vec::new(),
             rules: common::rules::RulesSpec::default(),
         }],

@@ -253,6 +253,7 @@ fn server_version_spec(server: &Server, name: ApplicationName) -> Result<Version
             sleep: None,
             directory: None,
             static_files: None,
+            public_files: Vec::new(),
             crons: Vec::new(),
             rules: common::rules::RulesSpec::default(),
         }],

@@ -16,6 +16,7 @@ mod plan;
 mod plan_changes;
 mod rebuild;
 mod recognition;
+mod refused_files;
 pub(crate) mod rehearsed;
 mod requests;
 mod settings;

@@ -31,8 +31,8 @@ The values override the manifest's in later deployments too. `off` removes a key
 pub(crate) struct SetArguments {
     /// The application.
     application: ApplicationName,
-    /// Values for command, port, image, sleep, exclusive, compress, buffer_uploads, health, and the keys below health,
-    /// https, limits, scale, stop and timeouts [default: list them].
+    /// Values for command, port, image, sleep, exclusive, compress, buffer_uploads, public_files, health, and the keys
+    /// below health, https, limits, scale, stop and timeouts [default: list them].
     #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.

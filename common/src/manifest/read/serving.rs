@@ -1,8 +1,9 @@
-//! Reads `scale` and `static`.
+//! Reads `scale`, `static` and `public_files`.
 
 use super::super::quantity;
 use super::super::tree::Node;
-use super::{Read, amount, integer, optional_span, span, text, unreadable};
+use super::{Read, amount, integer, optional_span, parse_list, span, text, unreadable};
+use crate::application::public_files::{KEY, normalize};
 use crate::application::{InstanceTypeSpec, SandboxSpec, ScaleSpec, StaticFiles, StopSpec};
 use crate::id::InstanceTypeName;
 use crate::rules::RulesSpec;
@@ -29,6 +30,10 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
         backlog: integer(node, "backlog", 1)?,
         cooldown: span(node, "cooldown", DEFAULT_COOLDOWN)?,
     })
+}
+
+pub(super) fn public_files(instance: &Node) -> Read<Vec<String>> {
+    parse_list(instance, KEY, |path| Some(normalize(path)))
 }
 
 /// The type that serves the `static` files of `owner`. It has the same startup commands, which may write the files.

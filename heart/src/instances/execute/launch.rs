@@ -303,7 +303,7 @@ impl Shared {
             ));
         }
         if !assigned.static_files.is_empty() {
-            return Ok(static_site::mount_arguments(pm, &assigned.static_files));
+            return Ok(static_site::mount_arguments(pm, assigned));
         }
 
         let is_local = self.address.borrow().is_loopback();

@@ -156,6 +156,8 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
         data: None,
         php: None,
         mounts: Vec::new(),
+        kept: Vec::new(),
+        public_files: Vec::new(),
         is_immutable: false,
     });
     let visitor = Visitor {

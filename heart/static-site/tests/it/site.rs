@@ -1,5 +1,6 @@
 //! A static site as its visitors see it.
 
+mod exposure;
 mod php;
 
 use std::fs;
@@ -93,6 +94,8 @@ async fn only_immutable_files_without_access_rules_are_cacheable() {
             data: None,
             php: None,
             mounts: Vec::new(),
+            kept: Vec::new(),
+            public_files: Vec::new(),
             is_immutable,
         };
         let site = Site::serve(root, site).await;
@@ -383,6 +386,8 @@ async fn links_are_followed_inside_the_application_only() {
         data: None,
         php: None,
         mounts: Vec::new(),
+        kept: Vec::new(),
+        public_files: Vec::new(),
         is_immutable: false,
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -501,6 +506,8 @@ impl Site {
             data: None,
             php: None,
             mounts: Vec::new(),
+            kept: Vec::new(),
+            public_files: Vec::new(),
             is_immutable: false,
         };
         Self::serve(root, site).await

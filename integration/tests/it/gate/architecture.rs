@@ -47,7 +47,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("heart", &["common", "host", "logs", "package", "node", "pacemaker-client", "static-site"]),
     ("service-tools", &["common", "host"]),
-    ("static-site", &["common", "host"]),
+    ("static-site", &["common", "host", "package"]),
     ("router", &["common", "host", "logs", "node", "pacemaker-client"]),
     ("agent", &["common", "heart", "host", "pacemaker", "node", "pacemaker-client", "router", "version"]),
     ("client", &["common", "host", "node", "package", "pacemaker-client", "project", "version"]),

@@ -78,6 +78,9 @@ pub enum Operation {
 
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
+        if self.wanted.types().any(|spec| !spec.public_files.is_empty()) {
+            return Some(Feature::PublicFiles);
+        }
         self.undeletes.is_some().then_some(Feature::CompleteUndeletes)
     }
 

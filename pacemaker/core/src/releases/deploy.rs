@@ -83,6 +83,9 @@ pub struct Deploy {
 
 impl LogCommand for Deploy {
     fn needs(&self) -> Option<Feature> {
+        if self.spec.instance_types.iter().any(|spec| !spec.public_files.is_empty()) {
+            return Some(Feature::PublicFiles);
+        }
         self.spec.is_observed.then_some(Feature::OnePlan)
     }
 

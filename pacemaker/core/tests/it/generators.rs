@@ -57,6 +57,7 @@ pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
         sleep: None,
         directory: None,
         static_files: None,
+        public_files: Vec::new(),
         crons: Vec::new(),
         rules: common::rules::RulesSpec::default(),
     }

@@ -57,6 +57,8 @@ pub(super) fn opened_access(running: &Definition, wanted: &Definition) -> Vec<Ef
                 "accepts addresses that are refused now"
             } else if new.rules.tcp.iter().any(|port| !old.rules.tcp.contains(port)) {
                 "gets a public TCP port"
+            } else if new.public_files.iter().any(|path| !old.public_files.contains(path)) {
+                "publishes more files with `public_files`"
             } else {
                 return None;
             };

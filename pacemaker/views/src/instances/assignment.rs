@@ -135,6 +135,7 @@ pub(super) fn instance_of(
         startup: spec.startup.clone(),
         directory: spec.directory.clone(),
         static_files: spec.static_files.iter().flat_map(|files| files.directories.clone()).collect(),
+        public_files: spec.public_files.clone(),
         sleep: spec.sleep,
         env,
         secrets,

@@ -95,6 +95,7 @@ pub fn task(
         standalone_wait: Span(0),
         directory: None,
         static_files: BTreeMap::new(),
+        public_files: Vec::new(),
         sleep: None,
         cron_key: None,
         hostname: None,

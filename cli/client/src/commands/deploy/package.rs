@@ -13,6 +13,7 @@ use common::parts::PartList;
 use common::size::ByteSize;
 use package::{Contents, Exemptions, GitIgnored, KnownParts, PMIGNORE, PackError, Packed, SkippedFile};
 
+use super::refused_files;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::dockerfile::{build_context, hidden_notice};
@@ -103,14 +104,19 @@ impl Package {
         progress.begin_bytes("packing", contents.bytes());
         let position = progress.position();
         let seed_directories = manifest.settings.seeds.clone();
-        let ((archives, packed), seeds) = run_blocking(action, move || {
-            Ok((pack(&contents, &position)?, fingerprint_seeds(&contents, seed_directories)))
+        let source = directory.to_owned();
+        let types = manifest.checked.spec.instance_types.clone();
+        let ((archives, packed), seeds, refused) = run_blocking(action, move || {
+            let packed = pack(&contents, &position)?;
+            let refused = refused_files::notices(&contents, &source, &types)?;
+            Ok((packed, fingerprint_seeds(&contents, seed_directories), refused))
         })
         .await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
+        notices.extend(refused);
         notices.extend(build_notice);
         notices.extend(local_data);
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));

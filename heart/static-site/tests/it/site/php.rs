@@ -56,6 +56,8 @@ async fn site() -> Site {
         data: None,
         php: Some(php_fpm),
         mounts: Vec::new(),
+        kept: Vec::new(),
+        public_files: Vec::new(),
         is_immutable: false,
     };
     Site::serve(project, site).await
@@ -209,6 +211,8 @@ async fn php_fpm_startup_failure_is_reported_immediately() {
         data: None,
         php: Some("/bin/false".into()),
         mounts: Vec::new(),
+        kept: Vec::new(),
+        public_files: Vec::new(),
         is_immutable: false,
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -250,6 +254,8 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
         data: Some(data.path().canonicalize().unwrap()),
         php: Some(php_fpm),
         mounts: Vec::new(),
+        kept: Vec::new(),
+        public_files: Vec::new(),
         is_immutable: false,
     };
     let site = Site::serve(project, site).await;

@@ -53,6 +53,17 @@ fn rolling_back_a_restriction_opens_access() {
 }
 
 #[test]
+fn only_adding_a_public_file_opens_access() {
+    let mut world = world_with(&manifest("", "", ""));
+
+    let added = deploy(&mut world, DEFAULT, &manifest("", "public_files: [a.db, /b.db]", ""));
+    let reduced = deploy(&mut world, DEFAULT, &manifest("", "public_files: /a.db", ""));
+
+    assert_eq!(risks(&added), [(Risk::OpensAccess, Part::Access, "web")]);
+    assert_eq!(risks(&reduced), []);
+}
+
+#[test]
 fn only_removing_the_last_login_opens_access() {
     let mut world = world_with(&manifest("", LOGIN, ""));
     edit(&mut world, |wanted| wanted.access.login = true);
