@@ -159,6 +159,9 @@ pub struct AssignedInstance {
     /// True if it fails as soon as it is found on another port, so that its first start can be corrected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_observed: bool,
+    /// True if it fails its start check if a debugger answers on its port.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_debugger: bool,
     /// True if the heart must stop it when the node is disconnected for longer than its TTL.
     pub exclusive: bool,
     /// The directory in which it sees its package in its sandbox (`heart::sandbox`). None for a version that was

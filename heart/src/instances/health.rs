@@ -9,6 +9,7 @@
 mod bind_option;
 mod check;
 mod command;
+mod debugger;
 mod other_port;
 pub(crate) mod page;
 mod probe;
@@ -78,6 +79,8 @@ pub(crate) enum StartCheck {
         own_port: Option<u16>,
         /// True if the check fails as soon as the process serves HTTP on another port.
         watches_other_ports: bool,
+        /// The hostname with which to look for a debugger, if one must not answer.
+        debugger_host: Option<String>,
         /// A file that the process removes when it is ready.
         starting_file: Option<PathBuf>,
         /// The secrets to mask in its pages.
@@ -96,6 +99,7 @@ impl StartCheck {
                 bind_option: bind_option::of(&assigned.runtime.program),
                 own_port: None,
                 watches_other_ports: other_port::is_watched(assigned),
+                debugger_host: if assigned.refuses_debugger { assigned.hostname.clone() } else { None },
                 starting_file: None,
                 secrets: Arc::new(crate::process::environment::secrets_of(assigned)),
             },
@@ -145,6 +149,7 @@ impl StartCheck {
                 bind_option,
                 own_port,
                 watches_other_ports,
+                debugger_host,
                 starting_file,
                 secrets: _,
             } => {
@@ -159,10 +164,15 @@ impl StartCheck {
                 while starting_file.as_ref().is_some_and(|file| file.exists()) && Instant::now() < limit.deadline {
                     host::delay(FIRST_PROBE_DELAY).await;
                 }
-                let Some(check) = health else {
-                    return Ok(());
-                };
-                wait_for_health(check, SocketAddr::new(local_ip, at.port()), limit).await
+
+                let address = SocketAddr::new(local_ip, at.port());
+                if let Some(check) = health {
+                    wait_for_health(check, address, limit).await?;
+                }
+                match debugger_host {
+                    Some(hostname) => debugger::check(address, hostname).await,
+                    None => Ok(()),
+                }
             }
         }
     }

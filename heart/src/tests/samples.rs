@@ -73,6 +73,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         standalone: false,
         is_server: false,
         is_observed: false,
+        refuses_debugger: false,
         exclusive: false,
         home: None,
         logs: None,

@@ -338,6 +338,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         standalone: false,
         is_server: false,
         is_observed: false,
+        refuses_debugger: false,
         exclusive: false,
         home: None,
         logs: None,

@@ -313,6 +313,7 @@ mod tests {
                 health: None,
                 bind_option: None,
                 own_port: None,
+                debugger_host: None,
                 starting_file: None,
                 secrets: Arc::default(),
             }),

@@ -11,6 +11,7 @@ use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
 use common::job::StepName;
+use common::manifest::runtime;
 use common::manifest::service::settings::SETTINGS_VARIABLE;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 use common::secret::Secret;
@@ -145,6 +146,7 @@ pub(super) fn instance_of(
         standalone: spec.standalone && application.serves.is_none(),
         is_server: application.serves.is_some(),
         is_observed: pacemaker_core::lookups::plans::is_observed(state, &version.spec),
+        refuses_debugger: refuses_debugger(state, TypeRef { application, version, spec }),
         // Before protocol version 3, only managed servers ran without a lease.
         exclusive: needs_lease(state, version, spec) && application.serves.is_none(),
         home: version.home(),
@@ -160,6 +162,24 @@ pub(super) fn instance_of(
         cron_key: has_crons(application, version).then(|| application.cron_key.clone()).flatten(),
         hostname: if spec.standalone { None } else { calls::internal_host(state, application, version, spec) },
     })
+}
+
+/// True for a public type of a new release that may run Python. A release that has had visitors must be able to start
+/// again, also with the changes that the cluster makes by itself, such as the new address of a database.
+fn refuses_debugger(state: &State, TypeRef { application, version, spec }: TypeRef<'_>) -> bool {
+    let may_run_python = match spec.runtime.plugin.as_str() {
+        runtime::PYTHON | runtime::IMAGE => true,
+        runtime::SHELL => version.spec.is_observed,
+        _ => false,
+    };
+    if !may_run_python || !spec.is_public() || !version.is_untried || application.serves.is_some() {
+        return false;
+    }
+
+    let record = application.job.and_then(|job| state.job_records().get(&job));
+    let has_author = record.is_some_and(|record| record.job.by.is_some());
+    let is_first = application.current.or(application.previous).is_none();
+    is_first || version.repeats.is_none() || (has_author && !version.is_restart())
 }
 
 /// Tells a managed server its role and settings, whether the cluster is isolated, and whether clients connect directly.

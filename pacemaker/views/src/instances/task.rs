@@ -80,6 +80,7 @@ pub fn task(
         standalone: true,
         is_server: false,
         is_observed: false,
+        refuses_debugger: false,
         exclusive: false,
         home: Some(HOME.to_owned()),
         logs: None,
