@@ -16,6 +16,15 @@ pub const QUEUE_SERVICE: &str = "queue";
 /// there until it is scaled, and any type loses its crons.
 pub const SKIP_IN_PREVIEWS: &str = "PAASMAKER_SKIP_IN_PREVIEWS";
 
+/// The variable that replaces a key in the code of a Django or Flask project.
+pub const SECRET_KEY: &str = "SECRET_KEY";
+
+/// The comment of the build command that does so for a sample key. The status looks for it in running manifests.
+pub const SAMPLE_KEY_PURPOSE: &str = "replaces a sample key";
+
+/// The name of the pin that keeps the key in the code, although the variable is set.
+pub const SECRET_KEY_PIN: &str = "secret key";
+
 /// The directory of uploads, and the service that stores it if the cluster has shared storage.
 pub const MEDIA: &str = "media";
 

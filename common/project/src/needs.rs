@@ -3,10 +3,12 @@
 //!
 //! To read how, start with `add` below. `variables` finds what the code reads. `databases` takes the variables that
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
-//! variables. `workers` adds the background work of frameworks.
+//! variables. `secret_key` and `debugger` turn off what is meant for development. `workers` adds the background work
+//! of frameworks.
 
 mod background;
 mod databases;
+mod debugger;
 mod django;
 mod drivers;
 mod environments;
@@ -21,6 +23,8 @@ mod migrations;
 mod outside_directories;
 mod port;
 mod rails;
+mod rewrite;
+mod secret_key;
 pub(crate) mod slow_visitors;
 pub(crate) mod start;
 mod values;
@@ -164,6 +168,8 @@ fn add_from_language(
     if let Some(settings) = &settings {
         settings.adapt(&survey, draft);
     }
+    secret_key::add(&survey, settings.as_ref(), &variables, draft);
+    debugger::turn_off(&survey, draft);
     if let Some(file) = environments::find(&survey, draft) {
         environments::adapt(file, storage, draft);
     }

@@ -68,6 +68,8 @@ impl Comparison {
             Subject::Variable(key) if key.split_once('/').is_some_and(|(name, _)| !is_shared_type(name)) => false,
             Subject::KeptPath(path) => !is_added(path, &plan.added_paths),
             Subject::Variable(_) => running.is_binding(subject, &data_paths) || next.is_binding(subject, &data_paths),
+            // Without the replacement, the project reads the variable itself, or the variable has no value.
+            Subject::SecretKey => next.has(subject),
             Subject::Type(_) | Subject::Release | Subject::Uploads => true,
         };
         let mut differences: Vec<Subject> = subjects
@@ -110,7 +112,8 @@ impl Comparison {
             let pin = self.pin(subject);
             let is_only_of_rules = match baseline {
                 Baseline::Known(fingerprints) => *fingerprints.get(&subject.to_string())? == pin.fingerprint,
-                Baseline::Unknown => false,
+                // A key can always stay, and only a guess could say that the project has asked for another one.
+                Baseline::Unknown => *subject == Subject::SecretKey,
             };
             Some(Pin { needs_decision: pin.needs_decision || !is_only_of_rules, ..pin })
         };

@@ -101,6 +101,8 @@ pub enum ProblemKind {
     FailedBackup,
     /// The last scheduled proof of its recovery has failed or was inconclusive, or the next one is overdue.
     UnprovenRecovery,
+    /// Sessions are signed with a key from the code.
+    KeyInCode,
     /// A service has no copy on another machine or in a bucket.
     OnlyCopy,
     /// A kind that a newer pacemaker has sent.

@@ -1,12 +1,13 @@
 //! The current problems of applications, for `pm status`, `pm why` and the console.
 //!
 //! No problem is stored. Each follows from the state and from what a pacemaker has just observed, so it leaves the list
-//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases` and `crons` each find those of one subject.
-//! `onsets` remembers when a problem was first noticed, if the state does not say when it began.
+//! when it is over. `instances`, `nodes`, `data`, `locks`, `releases`, `crons` and `keys` each find those of one
+//! subject. `onsets` remembers when a problem was first noticed, if the state does not say when it began.
 
 pub mod crons;
 mod data;
 mod instances;
+mod keys;
 mod locks;
 pub mod nodes;
 pub mod onsets;
@@ -91,6 +92,7 @@ impl<'a> Subject<'a> {
         problems.extend(instances::problems(self));
         problems.extend(releases::problems(self, last_deployment));
         problems.extend(crons::problems(self));
+        problems.extend(keys::problem(self));
 
         let is_explained = problems.iter().any(|problem| problem.severity == ProblemSeverity::Outage);
         if !is_explained {

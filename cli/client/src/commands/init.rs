@@ -150,6 +150,7 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
         may_create_database,
         hides_its_files: _,
         has_pages: _,
+        has_key_variable: _,
         guessed_paths: _,
         image_databases,
     } = needs;

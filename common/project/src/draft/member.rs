@@ -118,6 +118,7 @@ impl Draft {
         self.is_observed |= member.is_observed;
         self.needs.generated.extend(member.needs.generated);
         self.needs.required.extend(member.needs.required.into_iter().map(|(name, place)| (name, below(&place))));
+        self.needs.has_key_variable |= member.needs.has_key_variable;
         self.needs.hides_its_files |= member.needs.hides_its_files;
         self.needs.may_create_database |= member.needs.may_create_database;
 

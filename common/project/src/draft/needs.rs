@@ -18,6 +18,8 @@ pub struct Needs {
     pub hides_its_files: bool,
     /// True if the project has templates for pages, so that it should have a home page.
     pub has_pages: bool,
+    /// True if the variable `SECRET_KEY` has a value, and replaces a key in the code.
+    pub has_key_variable: bool,
     /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
     pub guessed_paths: BTreeSet<String>,
     /// The SQLite databases next to the code of an image. They can be kept, but a manifest cannot name them.

@@ -24,8 +24,8 @@ pub(crate) fn apply(draft: &mut Draft, pins: &[Pin]) {
             Subject::Volumes(name) => with_process(draft, name, |process| restore_volumes(process, running)),
             Subject::Release => restore_release(draft, running),
             Subject::KeptPath(path) => restore_kept_path(draft, path, running),
-            // `needs::django` has written it into the build.
-            Subject::Uploads => {}
+            // `needs::django` and `needs::secret_key` have written the build accordingly.
+            Subject::Uploads | Subject::SecretKey => {}
             Subject::Variable(name) => restore_variable(draft, name, running),
         }
 

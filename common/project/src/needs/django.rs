@@ -11,7 +11,6 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::Survey;
-use super::values::FIXED_KEY;
 use super::variables::is_remote;
 use crate::draft::{Command, Draft, generate_secret};
 use crate::evidence::code::{Code, File, Match, PathError, expression};
@@ -130,7 +129,7 @@ impl Settings {
     }
 
     /// The value of a setting, in the most specific file that has one.
-    fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
+    pub(super) fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
         let assignment = self
             .files
             .0
@@ -200,13 +199,6 @@ impl Settings {
             return;
         };
 
-        // A variable that only other settings read does not replace this key.
-        if let Some((assignment, value)) = self.value("SECRET_KEY")
-            && value.starts_with(['"', '\''])
-            && assignment.is_unconditional()
-        {
-            draft.warn(format!("{} {FIXED_KEY}", assignment.file.path));
-        }
         if let Some(place) = debug {
             draft.notice(format!(
                 "{place} turns on debug mode, which would show code and settings to every visitor, so it is \

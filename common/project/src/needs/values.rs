@@ -15,9 +15,6 @@ use crate::evidence::frameworks::{SECRET_LENGTH, URL};
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
-/// The warning that follows the name of a file with settings.
-pub(super) const FIXED_KEY: &str = "has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: \
-     unless other settings replace it, read it from the variable SECRET_KEY";
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let mut copied = Vec::new();
@@ -81,7 +78,6 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         }
     }
 
-    warn_about_fixed_key(survey, variables, draft);
     if !copied.is_empty()
         && let Some(file) = examples(survey.source).next()
     {
@@ -100,18 +96,6 @@ fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
         framework.variables.iter().any(|(own_name, _)| *own_name == name)
             || framework.secrets.iter().any(|(own_name, _)| *own_name == name)
     })
-}
-
-/// Warns if Flask or Django signs its sessions with a key from the code, and no variable is known to replace it.
-fn warn_about_fixed_key(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
-    let is_fixed = |line: &str| line.trim().replace('"', "'").starts_with("SECRET_KEY = '");
-    let mut names = variables.keys().chain(survey.existing.variables.keys());
-    if (survey.uses("Flask").is_some() || survey.uses("Django").is_some())
-        && !names.any(|name| name.ends_with("SECRET_KEY"))
-        && let Some(file) = survey.code.0.iter().find(|file| file.text.lines().any(is_fixed))
-    {
-        draft.warn(format!("{} {FIXED_KEY}", file.path));
-    }
 }
 
 fn list(names: &[&str]) -> String {

@@ -12,7 +12,7 @@ use common::toolchain::{ANY, Tool};
 use serde_json::{Value, json};
 
 use crate::draft::needs::Needs;
-use crate::source::pins::Subject;
+use crate::source::pins::{KEY_FROM_VARIABLE, Subject};
 
 /// The most characters of a command that a description quotes. Longer commands are our scripts.
 const COMMAND_MAX_CHARACTERS: usize = 100;
@@ -52,7 +52,13 @@ impl Outline {
     pub fn concluded(text: &str, needs: &Needs) -> Self {
         let manifest = manifest::as_json(text).unwrap_or_default();
         let paths = list(&manifest, "/application/keep").filter_map(Value::as_str).map(str::to_owned);
-        Self::new(&manifest, paths.chain(needs.image_databases.iter().map(KeptPath::to_string)))
+        let mut outline = Self::new(&manifest, paths.chain(needs.image_databases.iter().map(KeptPath::to_string)));
+
+        // Until the variable has a value, the key in the code stays.
+        if !needs.has_key_variable {
+            outline.values.remove(&Subject::SecretKey);
+        }
+        outline
     }
 
     /// The outline of a release, whose kept paths are not in its manifest.
@@ -67,6 +73,8 @@ impl Outline {
         add(Subject::Language, language(manifest).as_ref());
         add(Subject::Release, manifest.pointer("/application/release"));
         add(Subject::Uploads, uploads(manifest).map(Value::from).as_ref());
+        let replaces_key = build_commands(manifest).any(|command| command.contains(KEY_FROM_VARIABLE));
+        add(Subject::SecretKey, replaces_key.then_some(&Value::Null));
         for path in kept_paths {
             add(Subject::KeptPath(path.trim_end_matches('/').to_owned()), Some(&path.into()));
         }
@@ -128,7 +136,7 @@ impl Outline {
             Subject::Crons(_) => {
                 list(value, "/crons").map(|cron| json!([text(cron, "/runspec"), action(cron)])).collect()
             }
-            Subject::KeptPath(_) => Value::Null,
+            Subject::KeptPath(_) | Subject::SecretKey => Value::Null,
             Subject::Volumes(_) | Subject::Release | Subject::Uploads | Subject::Variable(_) => value.clone(),
         };
         Some(Essence(Some(essential), None))
@@ -170,6 +178,8 @@ impl Outline {
             (Subject::Variable(_), None) => "unset".to_owned(),
             (Subject::Uploads, None) => "the project's own setting".to_owned(),
             (Subject::Uploads, Some(directory)) => quote(text(directory, "")),
+            (Subject::SecretKey, None) => "the key in the code".to_owned(),
+            (Subject::SecretKey, Some(_)) => "the variable SECRET_KEY".to_owned(),
             (_, None) => "none".to_owned(),
             (Subject::Language, Some(language)) => describe_language(language),
             (Subject::Type(_), Some(instance_type)) => describe_type(instance_type),
@@ -221,9 +231,13 @@ fn language(manifest: &Value) -> Option<Value> {
 /// The directory of uploads in the settings that the build writes for Django, which are `needs/django.py`.
 fn uploads(manifest: &Value) -> Option<&str> {
     let condition = pattern!(r#"(?m)^if "(.+)" and not os\.getenv\("MEDIA_ROOT"\):$"#);
+    build_commands(manifest).find_map(|command| capture(condition, command))
+}
+
+fn build_commands(manifest: &Value) -> impl Iterator<Item = &str> {
     list(manifest, "/application/prepare/commands")
         .flat_map(|script| list(script, "/parameters/commands"))
-        .find_map(|command| capture(condition, command.as_str()?))
+        .filter_map(Value::as_str)
 }
 
 /// The crons of a type, with those of its variables that their commands use.

@@ -2,10 +2,13 @@
 
 use std::fmt;
 
+use common::suggestions::SECRET_KEY_PIN;
 use serde_json::Value;
 
 /// The fingerprint of the rules of this program.
 pub(crate) const RULES: &str = env!("RULES_FINGERPRINT");
+/// The expression that the build puts before a key in the code. Later programs look for it in running manifests.
+pub(crate) const KEY_FROM_VARIABLE: &str = r#"__import__("os").getenv("SECRET_KEY")"#;
 
 /// The record of its plan that a manifest gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,6 +56,8 @@ pub(crate) enum Subject {
     KeptPath(String),
     /// The directory that our settings for Django make its `MEDIA_ROOT`.
     Uploads,
+    /// The replacement of a key in the code by the variable `SECRET_KEY`.
+    SecretKey,
     /// A variable that says where data or tasks go, as `NAME` or `TYPE/NAME`.
     Variable(String),
 }
@@ -68,6 +73,7 @@ impl fmt::Display for Subject {
             Self::Release => f.write_str("release"),
             Self::KeptPath(path) => write!(f, "keep {path}"),
             Self::Uploads => f.write_str("uploads"),
+            Self::SecretKey => f.write_str(SECRET_KEY_PIN),
             Self::Variable(name) => write!(f, "env {name}"),
         }
     }
@@ -114,6 +120,7 @@ impl Pin {
             Subject::Release => "the release commands".to_owned(),
             Subject::KeptPath(path) => format!("the path `{path}`"),
             Subject::Uploads => "Django's MEDIA_ROOT".to_owned(),
+            Subject::SecretKey => "the key for sessions".to_owned(),
             Subject::Variable(name) => format!("the variable {name}"),
         }
     }

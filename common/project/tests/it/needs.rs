@@ -5,6 +5,7 @@ mod compose_plans;
 mod container_files;
 mod declared;
 mod described_work;
+mod development;
 mod formats;
 mod frontends;
 mod guesses;

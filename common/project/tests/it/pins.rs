@@ -244,3 +244,27 @@ fn preview_takes_the_pins_of_its_original_except_for_what_it_changes() {
     let types: Vec<_> = spec.instance_types.iter().map(|spec| (spec.name.as_str(), &*spec.runtime.version)).collect();
     assert_eq!(types, [("web", "3.13"), ("clock", "3.13")]);
 }
+
+#[test]
+fn ignored_variable_does_not_replace_the_key_without_its_owner() {
+    let files = [DJANGO[1], DJANGO[2], ("requirements.txt", "Django"), ("shop/settings.py", "SECRET_KEY = 'dev'\n")];
+    let with_variable = |pins: &[Pin]| {
+        let existing = ExistingApplication {
+            kept: Some(Vec::new()),
+            variables: [("SECRET_KEY".to_owned(), String::new())].into(),
+            record: PlanRecord::Pins(pins.to_vec()),
+            ..ExistingApplication::default()
+        };
+        detect_with(&files, &[], Approach::Language, &existing).unwrap()
+    };
+    let next = with_variable(&[]);
+    let earlier =
+        RunningPlan { manifest: release(&next).manifest.map(|text| text.replace("__import__", "")), ..release(&next) };
+
+    let comparison = Comparison::new(&earlier, Outline::concluded(&next.manifest, &next.needs)).unwrap();
+    let pins = comparison.pins(&Baseline::Unknown);
+
+    assert_eq!((pins.len(), decisions(&pins).len()), (1, 0));
+    assert!(!with_variable(&pins).manifest.contains("__import__"));
+    assert!(Comparison::new(&earlier, outline(&files)).is_none(), "an unset variable needs no pin");
+}

@@ -103,6 +103,8 @@ pub(crate) struct World {
     pub(crate) backed_up_rows: BTreeMap<Digest, Vec<u64>>,
     /// True if the manifests of deployments say `keep_warm: true`, so that two releases run after a switch.
     pub(crate) keeps_warm: bool,
+    /// The manifest of deployments otherwise.
+    pub(crate) manifest: String,
     /// False to let jobs skip the backups before their release commands, which most stories do not carry out.
     pub(crate) orders_release_backups: bool,
     pub(crate) is_traced: bool,
@@ -139,6 +141,7 @@ impl World {
             rows: BTreeMap::new(),
             backed_up_rows: BTreeMap::new(),
             keeps_warm: true,
+            manifest: String::new(),
             orders_release_backups: false,
             is_traced: false,
             index: 0,
@@ -228,7 +231,7 @@ impl World {
         let outcome = self.apply(&Command::Deploy(Deploy {
             workspace: default_workspace(),
             spec: Box::new(spec.clone()),
-            manifest: if self.keeps_warm { "application: {keep_warm: true}".to_owned() } else { String::new() },
+            manifest: if self.keeps_warm { "application: {keep_warm: true}".to_owned() } else { self.manifest.clone() },
             source,
             promote,
             cron_key: None,

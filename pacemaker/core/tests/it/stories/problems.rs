@@ -51,6 +51,26 @@ fn data_without_a_copy_is_only_advice() {
 }
 
 #[test]
+fn key_in_the_code_is_a_problem_until_the_variable_replaces_it() {
+    let mut world = World::new(90, 1);
+    world.keeps_warm = false;
+    let mut with_key = hello(1);
+    with_key.instance_types[0].env.insert("SECRET_KEY".to_owned(), "its own".to_owned());
+    let sample = format!("# {}", common::suggestions::SAMPLE_KEY_PURPOSE);
+    let pinned = "application: {plan: {pins: {\"secret key\": \"a\"}}}".to_owned();
+
+    for (manifest, spec, is_problem) in
+        [(&sample, &hello(1), true), (&sample, &with_key, false), (&pinned, &with_key, true)]
+    {
+        world.manifest.clone_from(manifest);
+
+        let application = world.deploy_ok(spec).application;
+
+        assert_eq!(kinds(&problems(&world, application)).contains(&ProblemKind::KeyInCode), is_problem, "{manifest}");
+    }
+}
+
+#[test]
 fn failed_deployment_is_a_problem_until_another_one_succeeds() {
     let mut world = World::new(91, 1);
     let application = world.deploy_ok(&hello(1)).application;
