@@ -25,6 +25,7 @@ mod error;
 mod first_contact;
 mod identity;
 mod key;
+mod unverified;
 mod verify;
 
 use std::collections::BTreeSet;
@@ -48,6 +49,7 @@ pub use crate::tls::error::{SubjectError, TlsError};
 pub use crate::tls::first_contact::fetch_authority;
 pub use crate::tls::identity::NodeIdentity;
 pub use crate::tls::key::NodeKey;
+pub use crate::tls::unverified::unverified_client;
 use crate::tls::verify::ClientVerifier;
 pub(crate) use crate::tls::verify::{PublicVerifier, Roots, ServerVerifier, algorithms};
 

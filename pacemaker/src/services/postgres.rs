@@ -6,6 +6,7 @@ mod extensions;
 mod read_only;
 mod role_settings;
 mod sessions;
+mod tls;
 pub(super) mod wal;
 
 use std::io;
@@ -16,8 +17,9 @@ use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
 use common::replication::{FAILURE_SETTING, NO_TIME_LIMITS, REVISION_SETTING};
 use postgres_protocol::password::scram_sha_256;
+use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres::{Client, Config};
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
@@ -188,9 +190,11 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
         // If an application has created functions with the names of built-in functions, they must not run with the
         // administrator's rights.
         .options(format!("-c search_path=pg_catalog {time_limits}").trim_end())
+        // The tunnels between nodes encrypt the connections to managed servers.
+        .ssl_mode(if request.is_managed { SslMode::Disable } else { SslMode::Prefer })
         .application_name("paasmaker");
 
-    let connected = await_greeting(offer, config.connect(NoTls)).await?;
+    let connected = await_greeting(offer, Box::pin(tls::connect(config))).await?;
     let unreachable = |error: tokio_postgres::Error| {
         // A server that is recovering or full only needs time.
         let is_busy = matches!(error.code(), Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS));

@@ -1,0 +1,180 @@
+//! Connects to a PostgreSQL server with TLS if it has it, as its own tools do with `sslmode=prefer`.
+
+use std::error::Error as _;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
+use tokio_postgres::{Client, Config, Connection, Error, Socket};
+use tokio_rustls::TlsConnector;
+
+/// Logs in with TLS, unless `config` disables it or the server cannot use it.
+pub(super) async fn connect(mut config: Config) -> Result<(Client, Connection<Socket, EncryptedStream>), Error> {
+    let first_attempt = config.connect(PreferTls).await;
+    match first_attempt {
+        Err(error) if config.get_ssl_mode() == SslMode::Prefer && may_work_without_tls(&error) => {
+            let connected = config.ssl_mode(SslMode::Disable).connect(PreferTls).await?;
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "could not log in to an offered PostgreSQL server with TLS: the connection is not encrypted"
+            );
+            Ok(connected)
+        }
+        result => result,
+    }
+}
+
+/// True if the handshake failed, or if `pg_hba.conf` has no line for the connection. A wrong password is not sent again.
+fn may_work_without_tls(error: &Error) -> bool {
+    let is_handshake = error.source().is_some_and(|source| source.is::<HandshakeError>());
+    is_handshake || error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("could not complete the TLS handshake")]
+struct HandshakeError(#[source] io::Error);
+
+struct PreferTls;
+
+impl MakeTlsConnect<Socket> for PreferTls {
+    type Stream = EncryptedStream;
+    type TlsConnect = Handshake;
+    type Error = io::Error;
+
+    fn make_tls_connect(&mut self, domain: &str) -> io::Result<Handshake> {
+        Ok(Handshake { hostname: domain.to_owned() })
+    }
+}
+
+/// A handshake that begins only if the server offers TLS.
+struct Handshake {
+    hostname: String,
+}
+
+impl Handshake {
+    async fn run(self, socket: Socket) -> io::Result<EncryptedStream> {
+        let name = ServerName::try_from(self.hostname).map_err(io::Error::other)?;
+        let config = node::tls::unverified_client().map_err(io::Error::other)?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
+        Ok(EncryptedStream(Box::new(stream)))
+    }
+}
+
+impl TlsConnect<Socket> for Handshake {
+    type Stream = EncryptedStream;
+    type Error = HandshakeError;
+    type Future = BoxFuture<'static, Result<EncryptedStream, HandshakeError>>;
+
+    fn connect(self, socket: Socket) -> Self::Future {
+        Box::pin(async move { self.run(socket).await.map_err(HandshakeError) })
+    }
+}
+
+/// A TLS connection in the form that the PostgreSQL client needs.
+pub(super) struct EncryptedStream(Box<tokio_rustls::client::TlsStream<Socket>>);
+
+impl TlsStream for EncryptedStream {
+    fn channel_binding(&self) -> ChannelBinding {
+        ChannelBinding::none()
+    }
+}
+
+impl AsyncRead for EncryptedStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for EncryptedStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::ServerConfig;
+    use rustls::pki_types::PrivatePkcs8KeyDer;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    /// The messages `AuthenticationOk` and `ReadyForQuery`.
+    const WELCOME: &[u8] = b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+
+    async fn listen() -> (TcpListener, Config) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut config = Config::new();
+        config.host("127.0.0.1").port(listener.local_addr().unwrap().port()).user("admin");
+        (listener, config)
+    }
+
+    async fn answer_tls_request(listener: &TcpListener, answer: &[u8]) -> TcpStream {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u64().await.unwrap();
+        stream.write_all(answer).await.unwrap();
+        stream
+    }
+
+    async fn welcome(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+        let length = usize::try_from(stream.read_u32().await.unwrap()).unwrap();
+        stream.read_exact(&mut vec![0; length - 4]).await.unwrap();
+        stream.write_all(WELCOME).await.unwrap();
+        stream.flush().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn login_is_encrypted_if_the_server_has_a_self_signed_certificate() {
+        let (listener, config) = listen().await;
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+        let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], PrivatePkcs8KeyDer::from(key.serialize_der()).into())
+            .unwrap();
+        let server = async {
+            let stream = answer_tls_request(&listener, b"S").await;
+            let mut stream = TlsAcceptor::from(Arc::new(tls)).accept(stream).await.unwrap();
+            welcome(&mut stream).await;
+            stream
+        };
+
+        let (connected, _stream) = tokio::join!(connect(config), server);
+
+        assert_eq!(connected.err().map(|error| error.to_string()), None);
+    }
+
+    #[tokio::test]
+    async fn server_whose_handshake_fails_is_still_reached() {
+        let (listener, config) = listen().await;
+        let server = async {
+            drop(answer_tls_request(&listener, b"S").await);
+            let (mut stream, _) = listener.accept().await.unwrap();
+            welcome(&mut stream).await;
+            stream
+        };
+
+        let (connected, _stream) = tokio::join!(connect(config), server);
+
+        assert_eq!(connected.err().map(|error| error.to_string()), None);
+    }
+}
