@@ -41,7 +41,7 @@ use self::acme::CreatedAccount;
 pub(crate) use self::acme::read_eab_key;
 use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
-pub(crate) use self::sealed::{for_routers, seal_certificate, seal_eab_key, seal_key};
+pub(crate) use self::sealed::{for_routers, generation_for_routers, seal_certificate, seal_eab_key, seal_key};
 use super::runner::{AttemptOutcome, Duty};
 
 /// The name under which the account at an authority is sealed.

@@ -19,7 +19,9 @@ use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAu
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 use pacemaker_views::certificates::view::{certificates_view, describe_certificate};
 
-use crate::duties::certificates::{for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key};
+use crate::duties::certificates::{
+    for_routers, generation_for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key,
+};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -47,7 +49,7 @@ async fn list_for_routers(
 ) -> ApiResult<Response> {
     watch(&api, &query, |api, after| {
         let certificates = api.read(|state| {
-            let has_changed = state.certificates().generation > after;
+            let has_changed = generation_for_routers(state) > after;
             has_changed.then(|| for_routers(state, &api.context.sealer))
         });
         let is_user = caller.user().is_some();

@@ -1,7 +1,7 @@
 //! Deployments through the API, with a node that obeys.
 
 use common::api::applications::{ACT_ON_VERSION, DEPLOY, ProjectFacts, ROLLBACK};
-use common::api::certificates::{AuthorityRequest, FOR_ROUTERS, NewAuthority, SET_AUTHORITY};
+use common::api::certificates::FOR_ROUTERS;
 use common::api::comparison::Consent;
 use common::api::routes::TABLE;
 use common::api::settings::{CHANGE, ChangeSettings, SettingChange};
@@ -82,8 +82,7 @@ async fn secrets_are_visible_to_nodes_but_not_to_administrators() {
     assert_eq!(key(&for_node.unwrap().unwrap()), "open sesame");
     assert_eq!(key(&for_users.unwrap().unwrap()), MASK);
 
-    let authority = AuthorityRequest { authority: Some(NewAuthority::Cluster {}) };
-    client.change(&SET_AUTHORITY, (), &authority, None).await.unwrap();
+    // Routers get the key for passwords before the cluster has any rule or certificate.
     let query = WatchQuery::after(Generation(0));
     let certificates = client.watch(&FOR_ROUTERS, (), query).await.unwrap();
     assert_eq!(certificates.unwrap().tickets.reveal(), MASK);

@@ -1,6 +1,7 @@
 //! Certificates in the state, with sealed keys, and for routers, with open keys.
 
 use common::certificate::{Certificate, Certificates};
+use common::id::Generation;
 use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
@@ -50,6 +51,13 @@ pub(super) fn open_eab_key(sealer: &Sealer, external: &ExternalAccount) -> Resul
     sealer.open(EAB_KEY, &external.key.0).map(Secret::new)
 }
 
+/// The generation of what routers get. It is never 0, so that a router has the key for passwords from its start, and
+/// not only after the first rule that needs it. No certificate can have changed in the first entry of the log.
+pub(crate) fn generation_for_routers(state: &State) -> Generation {
+    let first = if state.cluster().is_some() { Generation(1) } else { Generation(0) };
+    state.certificates().generation.max(first)
+}
+
 /// The certificates for routers, with open keys.
 pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
     let certificates = state.certificates();
@@ -71,7 +79,7 @@ pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
     };
 
     Certificates {
-        generation: certificates.generation,
+        generation: generation_for_routers(state),
         tickets: sealer.router_secret(),
         thumbprint: account.map(|account| account.thumbprint.clone()),
         certificates: certificates.in_use().into_iter().filter_map(open).collect(),
