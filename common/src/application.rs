@@ -371,7 +371,7 @@ impl TimeoutsSpec {
 /// How routers make browsers use HTTPS, for hostnames with a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HttpsSpec {
-    /// True to redirect HTTP requests to HTTPS.
+    /// True to redirect HTTP requests to HTTPS with any certificate. False also stands for a key that is not set.
     #[serde(default)]
     pub redirect: bool,
     /// How long browsers must use only HTTPS (`Strict-Transport-Security`); zero revokes this.

@@ -12,6 +12,9 @@ use crate::secret::Secret;
 /// and the [thumbprint](Certificates::thumbprint) if there is one. Certificate authorities do not request it.
 pub const CHECK_PATH: &str = "/.well-known/acme-challenge/paasmaker";
 
+/// The beginning of the common name of a cluster's own authority. Routers recognize its certificates by this.
+pub const OWN_AUTHORITY_PREFIX: &str = "Paasmaker ";
+
 /// The cluster's TLS certificates, with everything that a router needs to serve them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Certificates {

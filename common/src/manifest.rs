@@ -210,8 +210,19 @@ pub fn sets_grace(text: &str, overrides: &overrides::Overrides, instance_type: &
     if let Some(value) = overrides.get(instance_type).and_then(|values| values.get("stop.grace")) {
         return !value.eq_ignore_ascii_case(overrides::OFF);
     }
+    has_key(text, instance_type, ["stop", "grace"])
+}
+
+/// True if a manifest, or a value of `pm set`, gives a type its `https.redirect`. The value `off` counts as false.
+pub fn sets_https_redirect(text: &str, overrides: &overrides::Overrides, instance_type: &InstanceTypeName) -> bool {
+    let is_overridden = overrides.get(instance_type).is_some_and(|values| values.contains_key("https.redirect"));
+    is_overridden || has_key(text, instance_type, ["https", "redirect"])
+}
+
+/// True if a type in a manifest has a value for a key of one of its sections.
+fn has_key(text: &str, instance_type: &InstanceTypeName, [section, key]: [&str; 2]) -> bool {
     // Most manifests need not be parsed.
-    if !text.contains("grace") {
+    if !text.contains(section) || !text.contains(key) {
         return false;
     }
 
@@ -220,8 +231,8 @@ pub fn sets_grace(text: &str, overrides: &overrides::Overrides, instance_type: &
         .into_iter()
         .flat_map(tree::Node::items)
         .filter(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))
-        .filter_map(|node| node.get("stop")?.get("grace"))
-        .any(|grace| !grace.is_null())
+        .filter_map(|node| node.get(section)?.get(key))
+        .any(|value| !value.is_null())
 }
 
 /// The `image_template` of each type that has one.

@@ -1,6 +1,6 @@
 //! The routing table: which instances receive the requests for each hostname.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use schemars::JsonSchema;
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::application::{HttpsSpec, TimeoutsSpec};
 use crate::digest::Digest;
 use crate::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber};
+use crate::network::Network;
 use crate::rules::{RouteRules, is_default};
 use crate::time::Span;
 
@@ -37,6 +38,13 @@ pub struct RoutingTable {
     /// True if a route has rules. Routers of earlier releases save their tables without this, and without the rules.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_rules: bool,
+    /// The keys of `routes` whose owners have not set `https.redirect`. They redirect to HTTPS once they have a
+    /// certificate that browsers trust, or any certificate if they ask for a password.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub https_by_default: BTreeSet<String>,
+    /// The proxies that a router trusts unless its node has its own list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trusted_clients: Vec<Network>,
 }
 
 /// Where to send the requests for a hostname.
@@ -103,6 +111,11 @@ impl Route {
         for route in self.paths.values_mut().chain(weighted) {
             route.change_all(change);
         }
+    }
+
+    /// True if visitors of its hostname may be asked for a password.
+    pub fn asks_for_password(&self) -> bool {
+        self.any(&|route| route.rules.restrictions.guards.iter().any(|guard| !guard.passwords.is_empty()))
     }
 
     /// True if routers have any rule to apply for its hostname.

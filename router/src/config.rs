@@ -88,6 +88,8 @@ pub struct Config {
     /// Clients whose own `X-Forwarded-*`, `Forwarded`, `X-Request-Id` and PROXY headers the router trusts; none by
     /// default.
     pub trusted_clients: Vec<Network>,
+    /// Whether the router also trusts the proxies in the routing table; true by default.
+    pub uses_cluster_proxies: bool,
     /// The limit on open client connections of all workers, and on requests at backends. At the limit, idle
     /// connections are closed; if all are busy, new ones wait in the kernel's backlog. Lowered at the start if the
     /// process may not open as many files.
@@ -133,6 +135,7 @@ impl Config {
             api: None,
             access_log: false,
             trusted_clients: Vec::new(),
+            uses_cluster_proxies: true,
             connections_max: DEFAULT_CONNECTIONS_MAX,
             buffers: BufferLimits::default(),
             drain_limit: Duration::from_secs(10),

@@ -116,7 +116,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let workers = config.worker_count();
     let (tally_sender, counters) = TallySender::pair();
     let (tables, table_file) = load_table(&config, workers, tally_sender);
-    let (tls, certificate_file) = load_certificates(&config);
+    let (tls, certificate_file) = load_certificates(&config, &tables);
     let (log, log_writer) = if config.access_log {
         AccessLog::open(&config.data_dir).map(|(log, writer)| (Some(log), Some(writer)))?
     } else {
@@ -138,6 +138,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         limits,
         buffers: Arc::new(buffer_budget(&config, limits.connections * workers)),
         trusted_clients: config.trusted_clients.clone(),
+        uses_cluster_proxies: config.uses_cluster_proxies,
         address: address.ip(),
         port: HeaderValue::from(address.port()),
         https: https_address
@@ -190,11 +191,11 @@ fn load_table(config: &Config, workers: usize, tally_sender: TallySender) -> (Ta
 }
 
 /// Loads the certificates that an earlier router saved here, and puts them into use.
-fn load_certificates(config: &Config) -> (Arc<Tls>, CertificateFile) {
+fn load_certificates(config: &Config, tables: &Tables) -> (Arc<Tls>, CertificateFile) {
     let file = CertificateFile::in_directory(&config.data_dir);
     let tls = Tls::new();
     if let Some(certificates) = file.load(&config.cluster) {
-        tls.install(&certificates);
+        tls.install(&certificates, tables);
     }
     (Arc::new(tls), file)
 }

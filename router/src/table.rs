@@ -33,6 +33,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::connections::keyring::Keyring;
 use crate::random;
 use crate::statistics::tally::TallySender;
 use crate::table::file::TableFile;
@@ -112,12 +113,15 @@ impl Tables {
         is_other_cluster(&self.cluster(), &table.cluster)
     }
 
-    /// True for a newer table. After an upgrade, the same generation may come with the API's hostname, or with rules.
+    /// True for a newer table. After an upgrade, the same generation may come with more fields.
     fn is_news(&self, table: &RoutingTable) -> bool {
         let current = self.current.load();
         let has_other_apis = (&table.api, &table.former_apis) != (&current.api, &current.previous_apis);
         let gains_rules = table.has_rules && !current.has_rules;
-        let is_extended = table.generation == current.generation && (has_other_apis || gains_rules);
+        let gains_redirects = !table.https_by_default.is_empty() && !current.has_default_redirects;
+        let gains_proxies = !table.trusted_clients.is_empty() && current.trusted_clients.is_empty();
+        let has_more = has_other_apis || gains_rules || gains_redirects || gains_proxies;
+        let is_extended = table.generation == current.generation && has_more;
         table.generation > current.generation || is_extended
     }
 
@@ -140,6 +144,14 @@ impl Tables {
             self.wake_workers();
         }
         is_newer
+    }
+
+    /// Decides again which hostnames redirect to HTTPS, for this table and for later ones.
+    pub(crate) fn use_certificates(&self, keyring: Arc<Keyring>) {
+        self.with_registry(|registry| {
+            self.current.load().decide_redirects(&keyring);
+            registry.keyring = keyring;
+        });
     }
 
     /// Withdraws the table because the cluster has removed this node; keeps the cluster's ID.

@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) buffers: Arc<Budget>,
     pub(crate) dialer: Dialer,
     pub(crate) trusted_clients: Vec<Network>,
+    /// The proxies in the routing table are trusted too.
+    pub(crate) uses_cluster_proxies: bool,
     /// The public address, on which the TCP ports of applications are opened too.
     pub(crate) address: IpAddr,
     /// The public port, for `X-Forwarded-Port`.
@@ -160,7 +162,9 @@ impl Worker {
     }
 
     pub(crate) fn is_trusted(&self, address: IpAddr) -> bool {
-        self.shared.trusted_clients.iter().any(|network| network.contains(address))
+        let is_in = |networks: &[Network]| networks.iter().any(|network| network.contains(address));
+        is_in(&self.shared.trusted_clients)
+            || (self.shared.uses_cluster_proxies && self.with_table(|table| is_in(&table.trusted_clients)))
     }
 }
 

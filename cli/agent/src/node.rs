@@ -192,10 +192,10 @@ impl Start<'_> {
         config.https = self.plan.https;
         config.listeners_of = holder;
         config.trusted_clients = self.plan.trusted_clients.clone();
+        config.uses_cluster_proxies = self.plan.uses_cluster_proxies;
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
-        config.api =
-            Some(api_proxy::open(&self.client, Some(&self.tls), &self.plan.trusted_clients, self.starter.roles).await?);
+        config.api = Some(api_proxy::open(&self.client, Some(&self.tls), self.starter.roles).await?);
         self.starter.start_router(config).await
     }
 

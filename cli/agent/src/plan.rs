@@ -38,6 +38,8 @@ pub struct NodePlan {
     pub ssh: Option<SocketAddr>,
     /// The networks whose forwarding headers the router trusts.
     pub(crate) trusted_clients: Vec<Network>,
+    /// Whether the router also trusts the proxies of the cluster.
+    pub(crate) uses_cluster_proxies: bool,
     /// Whether the router logs each request.
     pub(crate) access_log: bool,
     /// The node's part in builds.
@@ -109,6 +111,7 @@ impl NodePlan {
             router: public(settings.router_port.unwrap_or(router::DEFAULT_PORT)),
             https: settings.router_https_port.map(public),
             ssh: settings.ssh_port.map(public),
+            uses_cluster_proxies: uses_cluster_proxies(settings.trusted_clients.as_deref()),
             trusted_clients: parse_networks(settings.trusted_clients.unwrap_or_default())?,
             access_log: settings.access_log.unwrap_or(true),
             builds,
@@ -208,6 +211,13 @@ fn bind_address(field: &'static str, endpoint: &Endpoint) -> Result<SocketAddr, 
     endpoint.host.parse().map(|address: IpAddr| SocketAddr::new(address, endpoint.port)).map_err(|_| {
         Error::setting(field, format!("must be an IP address of this machine and a port, not `{endpoint}`"))
     })
+}
+
+/// False if the node has its own list of proxies, even an empty one. A web server on this machine is not such a list.
+fn uses_cluster_proxies(configured: Option<&[String]>) -> bool {
+    let Some(networks) = configured else { return true };
+    let is_loopback = |text: &String| text.parse::<Network>().is_ok_and(|network| network.is_loopback());
+    !networks.is_empty() && networks.iter().all(is_loopback)
 }
 
 #[cfg(test)]

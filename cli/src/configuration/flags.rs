@@ -67,7 +67,7 @@ pub(crate) struct NodeArguments {
     /// The public port on which users run `pm` over SSH, if this node is a pacemaker [default: no SSH].
     #[arg(long, env = "PM_SSH_PORT", value_name = "PORT", value_parser = value::port)]
     pub(crate) ssh_port: Option<u16>,
-    /// Networks whose X-Forwarded headers the router trusts, such as a load balancer's [default: none].
+    /// Networks whose X-Forwarded headers the router trusts, such as a load balancer's [default: the cluster's].
     #[arg(long, env = "PM_TRUSTED_CLIENTS", value_name = "NETWORKS", value_delimiter = ',')]
     pub(crate) trusted_clients: Option<Vec<String>>,
     /// Whether the router logs each request [default: true].

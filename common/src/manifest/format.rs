@@ -324,7 +324,7 @@ static TIMEOUTS: Table = Table(&[
 static HTTPS: Table = Table(&[
     Key::optional(
         "redirect",
-        "True to redirect HTTP requests to HTTPS if the hostname has a certificate.",
+        "False to keep plain HTTP; true to redirect to HTTPS even if browsers do not trust the certificate.",
         Shape::Boolean,
     ),
     Key::optional(

@@ -52,6 +52,7 @@ features! {
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",
+        SharedProxies: "trusted proxies that all routers share",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",
         NumberedRollbacks: "rollbacks that name their release",

@@ -33,7 +33,6 @@ use pacemaker_views::managed_servers::programs::problems_of_programs;
 use pacemaker_views::network::firewall;
 use pacemaker_views::notifications::channels::problems_of_channels;
 use pacemaker_views::routes::addresses;
-use pacemaker_views::routes::proxies::advice_on_proxies;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -134,7 +133,6 @@ async fn status(api: Arc<Api>, call: Call) -> ApiResult<ClusterStatus> {
             status.outdated.retain(|row| row.kind != OutdatedKind::Supervisor);
         }
         status.advice = advice_on_software(state);
-        status.advice.extend(advice_on_proxies(state, &reports));
         // `pm dev` has no authority, so it cannot have a passphrase.
         if api.authority.is_some() {
             status.advice.extend(advice_on_encryption(state, wall_clock()));

@@ -1,10 +1,10 @@
 //! Routes as routers and users see them, and who may pass the login in front of an application.
 //!
 //! `table` is what routers get, and `waits` describes the routers that are behind. `addresses` builds URLs, `rules`
-//! shows the rules for visitors, and `proxies` compares the proxies that routers trust.
+//! shows the rules for visitors, and `https` decides which hostnames redirect by default.
 
 pub mod addresses;
-pub mod proxies;
+pub(crate) mod https;
 pub mod rules;
 pub mod table;
 pub(crate) mod waits;

@@ -82,6 +82,7 @@ impl CertificateWatcher {
     /// Runs on a blocking thread, because parsing many keys takes long, and the disk may be slow.
     async fn install(&self, newer: Certificates) {
         let tls = Arc::clone(&self.tls);
+        let tables = Arc::clone(&self.tables);
         let file = self.file.clone();
         let cluster = self.tables.cluster();
 
@@ -89,7 +90,7 @@ impl CertificateWatcher {
             if let Err(error) = file.save(&newer, cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");
             }
-            tls.install(&newer);
+            tls.install(&newer, &tables);
             tracing::info!(
                 generation = newer.generation.0,
                 certificates = newer.certificates.len(),
@@ -105,7 +106,7 @@ impl CertificateWatcher {
     fn handle_error(&self, error: &Error, was_refused: bool) -> NextStep {
         if self.tables.is_removed() {
             self.file.discard();
-            self.tls.clear();
+            self.tls.clear(&self.tables);
             return NextStep::DelayLong;
         }
 

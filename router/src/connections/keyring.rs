@@ -7,8 +7,9 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-use common::certificate::{Certificate, Certificates};
+use common::certificate::{Certificate, Certificates, OWN_AUTHORITY_PREFIX};
 use common::id::Generation;
+use common::time::Timestamp;
 use node::rule_key::RuleKey;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
@@ -44,6 +45,15 @@ struct CertificateWithKey {
     certified: Arc<CertifiedKey>,
     /// Seconds since 1970.
     expires_at: i64,
+    /// False if it is self-signed, or signed by the cluster's own authority. Browsers warn about both.
+    has_outside_issuer: bool,
+}
+
+impl CertificateWithKey {
+    fn is_trusted(&self, now: Timestamp) -> bool {
+        let is_valid = i64::try_from(now.0 / 1000).is_ok_and(|seconds| seconds < self.expires_at);
+        self.has_outside_issuer && is_valid
+    }
 }
 
 /// Omits the keys.
@@ -95,8 +105,22 @@ impl Keyring {
 
     /// Finds the certificate of a hostname in lower case: an exact match first, then a wildcard one level up.
     pub(crate) fn find(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
+        self.entry(name).map(|entry| &entry.certified)
+    }
+
+    /// True if browsers accept the certificate of a hostname, as far as a router can tell.
+    pub(crate) fn is_trusted(&self, name: &str, now: Timestamp) -> bool {
+        self.entry(name).is_some_and(|entry| entry.is_trusted(now))
+    }
+
+    /// True if browsers accept the certificate of at least one hostname.
+    pub(crate) fn has_trusted(&self, now: Timestamp) -> bool {
+        self.exact.values().chain(self.wildcards.values()).any(|entry| entry.is_trusted(now))
+    }
+
+    fn entry(&self, name: &str) -> Option<&Arc<CertificateWithKey>> {
         let parent = || name.split_once('.').map(|(_, parent)| parent);
-        self.exact.get(name).or_else(|| self.wildcards.get(parent()?)).map(|entry| &entry.certified)
+        self.exact.get(name).or_else(|| self.wildcards.get(parent()?))
     }
 
     /// The number of hostnames and wildcards with a certificate.
@@ -120,6 +144,12 @@ fn parse_certificate(
     let first = chain.first().ok_or(UnusableCertificate::Chain)?;
     let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| UnusableCertificate::Chain)?;
     let expires_at = parsed.validity().not_after.timestamp();
+    let is_self_signed = parsed.issuer().as_raw() == parsed.subject().as_raw();
+    let is_cluster_signed = parsed
+        .issuer()
+        .iter_common_name()
+        .any(|name| name.as_str().is_ok_and(|name| name.starts_with(OWN_AUTHORITY_PREFIX)));
+    let has_outside_issuer = !is_self_signed && !is_cluster_signed;
 
     let key =
         PrivateKeyDer::from_pem_slice(certificate.key.reveal().as_bytes()).map_err(|_| UnusableCertificate::Key)?;
@@ -127,7 +157,7 @@ fn parse_certificate(
 
     let certified = CertifiedKey::new(chain, key);
     certified.keys_match().map_err(|_| UnusableCertificate::OtherKey)?;
-    Ok(CertificateWithKey { certified: Arc::new(certified), expires_at })
+    Ok(CertificateWithKey { certified: Arc::new(certified), expires_at, has_outside_issuer })
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::connections::keyring::Keyring;
+use crate::table::Tables;
 
 /// The subject of the fallback certificate, which browsers display.
 const FALLBACK_NAME: &str = "No certificate for this hostname";
@@ -57,14 +58,15 @@ impl Tls {
     }
 
     /// Parses certificates and puts them into use. This takes long if there are many.
-    pub(crate) fn install(&self, certificates: &Certificates) {
-        let keyring = Keyring::read(certificates, &self.provider);
-        self.current.store(Arc::new(keyring));
+    pub(crate) fn install(&self, certificates: &Certificates, tables: &Tables) {
+        let keyring = Arc::new(Keyring::read(certificates, &self.provider));
+        tables.use_certificates(Arc::clone(&keyring));
+        self.current.store(keyring);
     }
 
     /// Drops all certificates.
-    pub(crate) fn clear(&self) {
-        self.install(&Certificates::default());
+    pub(crate) fn clear(&self, tables: &Tables) {
+        self.install(&Certificates::default(), tables);
     }
 
     /// The TLS configuration for the connections of all workers.

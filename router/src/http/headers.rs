@@ -115,7 +115,7 @@ fn public_port(headers: &HeaderMap) -> HeaderValue {
     explicit_port.unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 }).into()
 }
 
-/// True if a trusted client says that the original request used HTTPS.
+/// True if the client says that the original request used HTTPS.
 pub(crate) fn is_forwarded_https(headers: &HeaderMap) -> bool {
     let proto = headers.get(&FORWARDED_PROTO).map(HeaderValue::as_bytes);
     let first = proto.and_then(|proto| proto.split(|byte| *byte == b',').next());

@@ -274,7 +274,7 @@ async fn exchange(
         }
 
         if let Some(proxy_secret) = record.proxy_secret() {
-            prepared.outgoing.add_proxy_secret(proxy_secret.clone());
+            prepared.outgoing.add_proxy_secret(proxy_secret.clone(), prepared.visitor_address);
             // The reader of `pm logs` or of an export may pause, and so may the program that feeds an import.
             if prepared.outgoing.headers.contains_key(AUTHORIZATION) {
                 record.client().activity.allow_long_pauses();

@@ -1,4 +1,5 @@
-//! The routing table in the form that workers search: compiled once, shared, and immutable.
+//! The routing table in the form that workers search: compiled once, and shared. Only the redirects to HTTPS change
+//! afterwards, when the router gets new certificates.
 //!
 //! A lookup does not allocate: an exact name takes one hash, and each wildcard level one more, most specific first.
 //! Routes contain the counters of their requests, so counting a request needs no other lookup.
@@ -7,17 +8,33 @@ mod registry;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::application::TimeoutsSpec;
 use common::id::{ApplicationId, Generation, VersionNumber};
+use common::network::Network;
 use common::routing_table::is_below;
 use http::HeaderValue;
+use node::tls::wall_clock;
 
+use crate::connections::keyring::Keyring;
 use crate::rules::CompiledRules;
 use crate::statistics::RouteStatistics;
 use crate::upstream::backend::Backend;
 
 pub(crate) use self::registry::Registry;
+
+/// When plain HTTP requests for a hostname are redirected to HTTPS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HttpsRedirect {
+    Never,
+    /// The default: once the hostname has a certificate that browsers trust.
+    IfTrusted,
+    /// The default for a hostname that asks for a password: with any certificate.
+    ForPassword,
+    /// The owner has asked for it: with any certificate.
+    Requested,
+}
 
 /// The destination of requests for one hostname.
 #[derive(Debug)]
@@ -33,8 +50,9 @@ pub(crate) struct CompiledRoute {
     /// Uploads are collected before a backend is chosen.
     pub(crate) buffers_uploads: bool,
     pub(crate) statistics: Arc<RouteStatistics>,
-    /// Plain HTTP requests are redirected to HTTPS.
-    redirects: bool,
+    pub(crate) https_redirect: HttpsRedirect,
+    /// The router has the certificate that `https_redirect` waits for. For a wildcard, it may have one.
+    redirects: AtomicBool,
     /// The `Strict-Transport-Security` header, if the application wants one.
     pub(crate) hsts: Option<HeaderValue>,
     /// The secret for the local API proxy.
@@ -92,7 +110,11 @@ pub(crate) struct CompiledTable {
     /// The API's names under former hostnames of the cluster.
     pub(crate) previous_apis: Vec<String>,
     /// At least one route redirects to HTTPS.
-    redirects: bool,
+    redirects: AtomicBool,
+    /// At least one hostname has the default redirect, with or without its certificate.
+    pub(crate) has_default_redirects: bool,
+    /// The proxies that the cluster trusts.
+    pub(crate) trusted_clients: Vec<Network>,
     /// At least one route has rules.
     pub(crate) has_rules: bool,
     /// The routes of TCP ports.
@@ -119,12 +141,38 @@ impl CompiledTable {
         None
     }
 
-    /// Finds the route of a hostname if it redirects to HTTPS. If no route does, this skips the search.
-    pub(crate) fn lookup_redirecting(&self, host: &str) -> Option<&Arc<CompiledRoute>> {
-        if !self.redirects {
-            return None;
+    /// Marks the routes that redirect to HTTPS with these certificates, so that other requests need not look for one.
+    pub(crate) fn decide_redirects(&self, keyring: &Keyring) {
+        let now = wall_clock();
+        let has_trusted = keyring.has_trusted(now);
+        let mut has_redirects = false;
+        let mut decide = |route: &CompiledRoute, has_certificate: bool, is_trusted: bool| {
+            let redirects = match route.https_redirect {
+                HttpsRedirect::Never => false,
+                HttpsRedirect::IfTrusted => is_trusted,
+                HttpsRedirect::ForPassword | HttpsRedirect::Requested => has_certificate,
+            };
+            route.redirects.store(redirects, Ordering::Relaxed);
+            has_redirects |= redirects;
+        };
+
+        for (hostname, route) in &self.exact {
+            decide(route, keyring.find(hostname).is_some(), keyring.is_trusted(hostname, now));
         }
-        self.lookup(host).filter(|route| route.redirects)
+        for route in self.wildcards.values() {
+            decide(route, keyring.len() > 0, has_trusted);
+        }
+        self.redirects.store(has_redirects, Ordering::Relaxed);
+    }
+
+    /// True if at least one route redirects to HTTPS.
+    pub(crate) fn has_redirects(&self) -> bool {
+        self.redirects.load(Ordering::Relaxed)
+    }
+
+    /// Finds the route of a hostname if it redirects to HTTPS.
+    pub(crate) fn lookup_redirecting(&self, host: &str) -> Option<&Arc<CompiledRoute>> {
+        self.lookup(host).filter(|route| route.redirects.load(Ordering::Relaxed))
     }
 
     /// Finds the route of a hostname if it has rules. If no route has, this skips the search.

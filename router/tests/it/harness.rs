@@ -175,7 +175,7 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
         api: None,
         former_apis: Vec::new(),
         has_rules: routes.iter().any(|(_, route)| route.has_rules()),
-        pages: [].into(),
+        ..RoutingTable::default()
     }
 }
 

@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 
 use common::application::HttpsSpec;
-use common::routing_table::Route;
+use common::id::Generation;
+use common::routing_table::{Route, RoutingTable};
+use common::rules::Guard;
 use common::time::Span;
 
 use crate::harness::backend::Application;
-use crate::harness::tls::{TlsClient, certificate};
+use crate::harness::tls::{TlsClient, certificate, certificate_from};
 use crate::harness::wire::{Wire, WireResponse};
 use crate::harness::{World, listen_for_https, route, table};
 
@@ -50,7 +52,6 @@ async fn http_redirects_to_https_when_enabled_and_available() {
             301,
             "https://one.test/".to_owned(),
         ),
-        ("GET / HTTP/1.1\r\nx-forwarded-proto: https\r\nhost: one.test", 301, "https://one.test/".to_owned()),
     ] {
         let body = if status == 308 { "{}" } else { "" };
         let mut wire = Wire::connect(world.address()).await;
@@ -68,6 +69,86 @@ async fn http_redirects_to_https_when_enabled_and_available() {
     let mut wire = TlsClient::new().connect(world.https(), "one.test").await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().status, 200);
+}
+
+/// Publishes a table in which these routes have the default redirect.
+async fn publish_with_defaults(world: &World, routes: &[(&str, Route)], proxies: &[&str]) {
+    let generation = Generation(world.pacemaker.publish(routes).0 + 1);
+    world.pacemaker.publish_table(RoutingTable {
+        https_by_default: routes.iter().map(|(name, _)| (*name).to_owned()).collect(),
+        trusted_clients: proxies.iter().map(|range| range.parse().unwrap()).collect(),
+        ..table(generation, routes)
+    });
+    world.wait_applied(generation).await;
+}
+
+#[tokio::test]
+async fn default_redirect_needs_a_trusted_certificate_or_a_password() {
+    let application = Application::start("one").await;
+    let world = World::with_https().await;
+    let open = route(&[(1, application.address)]);
+    let mut protected = open.clone();
+    protected.rules.restrictions.guards.push(Guard {
+        application: protected.application,
+        passwords: [("clerk".to_owned(), common::secret::Secret::new("hash".to_owned()))].into(),
+        login: None,
+        revoked_users: Vec::new(),
+        open_paths: Vec::new(),
+        preflights: false,
+    });
+    let mut routes = Vec::from(
+        ["public.test", "own.test", "self.test", "expired.test", "*.wild.test"].map(|name| (name, open.clone())),
+    );
+    routes.push(("password.test", protected));
+    publish_with_defaults(&world, &routes, &[]).await;
+    assert_eq!(get(&world, "public.test", "/").await.status, 200);
+
+    world
+        .publish_certs(&[
+            &certificate_from("Public", "public.test", 2099),
+            &certificate_from("Public", "a.wild.test", 2099),
+            &certificate_from("Public", "expired.test", 2001),
+            &certificate_from("Paasmaker test", "own.test", 2099),
+            &certificate(&["self.test", "password.test", "b.wild.test"]),
+        ])
+        .await;
+
+    for host in ["public.test", "a.wild.test", "password.test"] {
+        assert_eq!(get(&world, host, "/").await.status, 301, "{host}");
+    }
+    for host in ["own.test", "self.test", "expired.test", "b.wild.test"] {
+        assert_eq!(get(&world, host, "/").await.status, 200, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn requests_that_would_loop_or_fail_are_not_redirected() {
+    let application = Application::start("one").await;
+    let world = World::with_https().await;
+    let routes = [("one.test", route(&[(1, application.address)]))];
+    world.publish_certs(&[&certificate_from("Public", "one.test", 2099)]).await;
+    publish_with_defaults(&world, &routes, &[]).await;
+    assert_eq!(get(&world, "one.test", "/").await.status, 301);
+
+    let claim = "GET / HTTP/1.1\r\nhost: one.test\r\nx-forwarded-proto: https\r\n\r\n";
+    assert_eq!(send(&world, claim).await.status, 200);
+    for path in ["/healthz", "/.well-known/acme-challenge/token"] {
+        assert_ne!(get(&world, "one.test", path).await.status, 301, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn router_trusts_the_proxies_of_the_cluster_unless_it_has_its_own_list() {
+    let application = Application::start("one").await;
+    for uses_cluster_proxies in [true, false] {
+        let world = World::start_with(|config| config.uses_cluster_proxies = uses_cluster_proxies).await;
+        let routes = [("one.test", with_https(application.address, false, Some(60)))];
+        publish_with_defaults(&world, &routes, &["127.0.0.0/8"]).await;
+
+        let answer = send(&world, "GET / HTTP/1.1\r\nhost: one.test\r\nx-forwarded-proto: https\r\n\r\n").await;
+
+        assert_eq!(answer.header("strict-transport-security").is_some(), uses_cluster_proxies);
+    }
 }
 
 #[tokio::test]
@@ -117,10 +198,10 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
     let world = World::with_https().await;
     let routes = [("one.test", with_https(application.address, true, None))];
     let generation = world.pacemaker.publish(&routes);
-    let mut with_api = table(common::id::Generation(generation.0 + 1), &routes);
+    let mut with_api = table(Generation(generation.0 + 1), &routes);
     with_api.api = Some("paasmaker.test".to_owned());
     world.pacemaker.publish_table(with_api);
-    world.wait_applied(common::id::Generation(generation.0 + 1)).await;
+    world.wait_applied(Generation(generation.0 + 1)).await;
 
     assert_eq!(get(&world, "one.test", &format!("{PATH}a")).await.status, 404);
     assert_eq!(application.requests(), 1, "without an account it is the application's");

@@ -204,7 +204,7 @@ impl Start<'_> {
         config.token_hashes = self.token_hashes();
         config.access_log = true;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
-        config.api = Some(api_proxy::open(&self.client, None, &[], self.starter.roles).await?);
+        config.api = Some(api_proxy::open(&self.client, None, self.starter.roles).await?);
         self.starter.start_router(config).await
     }
 

@@ -17,13 +17,14 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::digest::Digest;
+use common::network::VISITOR_HEADER;
 use common::secret::Secret;
 use host::error_chain;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use node::tls::Tls;
 use pacemaker_client::{Client, Relay};
-use router::{ApiProxy, Network, ROUTER_SECRET_HEADER};
+use router::{ApiProxy, ROUTER_SECRET_HEADER};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -32,12 +33,7 @@ use crate::roles::Roles;
 use crate::secret::random_text;
 
 /// Starts the proxy; returns its address for the router.
-pub(crate) async fn open(
-    pacemakers: &Client,
-    tls: Option<&Tls>,
-    trusted: &[Network],
-    roles: &mut Roles,
-) -> Result<ApiProxy, Error> {
+pub(crate) async fn open(pacemakers: &Client, tls: Option<&Tls>, roles: &mut Roles) -> Result<ApiProxy, Error> {
     let action = "start the API proxy";
     let relay =
         Relay::new(pacemakers.clone(), tls).map_err(|error| Error::new(action, Reason::Start(Box::new(error))))?;
@@ -46,7 +42,7 @@ pub(crate) async fn open(
 
     let secret = random_text()?;
     let shutdown = roles.shutdown();
-    let forwarder = Forwarder { relay, secret: secret.clone(), trusted: trusted.to_vec() };
+    let forwarder = Forwarder { relay, secret: secret.clone() };
     roles.watch("API proxy", host::spawn(serve(forwarder, listener, shutdown)));
 
     Ok(ApiProxy { address, secret: Secret::new(secret) })
@@ -57,8 +53,6 @@ struct Forwarder {
     relay: Relay,
     /// The secret that identifies the router, because any local process can connect.
     secret: String,
-    /// The load balancers and proxies in front of the routers.
-    trusted: Vec<Network>,
 }
 
 impl Forwarder {
@@ -69,25 +63,8 @@ impl Forwarder {
             return None;
         }
 
-        let lines: Vec<&str> =
-            headers.get_all("x-forwarded-for").iter().filter_map(|line| line.to_str().ok()).collect();
-        first_untrusted(&lines.join(","), &self.trusted)
+        headers.get(VISITOR_HEADER)?.to_str().ok()?.parse().ok()
     }
-}
-
-/// The last address in the list that is not a trusted proxy. Clients could have forged everything before it.
-fn first_untrusted(list: &str, trusted: &[Network]) -> Option<IpAddr> {
-    let mut last = None;
-    for text in list.rsplit(',') {
-        let Ok(address) = text.trim().parse() else {
-            return last;
-        };
-        last = Some(address);
-        if !trusted.iter().any(|network| network.contains(address)) {
-            return last;
-        }
-    }
-    last
 }
 
 async fn serve(forwarder: Forwarder, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
@@ -133,26 +110,6 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
             let headers =
                 [(CONTENT_TYPE, HeaderValue::from_static(PROBLEM_CONTENT_TYPE)), (RETRY_AFTER, HeaderValue::from(1))];
             (status, headers, axum::Json(problem)).into_response()
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn client_address_is_the_last_one_before_the_trusted_proxies() {
-        let trusted = ["10.0.0.0/8".parse().unwrap()];
-        for (list, visitor) in [
-            ("192.0.2.7", Some("192.0.2.7")),
-            ("198.51.100.1, 192.0.2.7, 10.0.0.1", Some("192.0.2.7")),
-            ("10.0.0.2, 10.0.0.1", Some("10.0.0.2")),
-            ("192.0.2.7, nobody, 10.0.0.1", Some("10.0.0.1")),
-            ("", None),
-        ] {
-            let expected = visitor.map(|address| address.parse().unwrap());
-            assert_eq!(first_untrusted(list, &trusted), expected, "{list}");
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::terminal::suggestion::application_argument;
   pm set shop scale.min=1 scale.max=4 sleep=off
   pm set shop --type worker command='python worker.py'
   pm set shop stop.signal=QUIT stop.grace=2m
-  pm set shop https.redirect=true hsts=1y compress=true timeouts.answer=5m
+  pm set shop hsts=1y compress=true timeouts.answer=5m
   pm set shop keep_warm=false buffer_uploads=true
   pm set shop --unset port
 

@@ -94,6 +94,8 @@ fn application(name: &str, types: &[(&str, Value)]) -> Result<TestApp> {
     let types = types.iter().cloned().map(|(protocol, mut keys)| {
         let parameters = json!({"launch_command": format!("node server.mjs {protocol}")});
         keys["runtime"] = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": parameters});
+        // These tests send passwords over plain HTTP, also after the cluster has signed certificates.
+        keys["https"] = json!({"redirect": false});
         keys
     });
     application.set("/instances", types.collect())?;

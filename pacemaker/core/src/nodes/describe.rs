@@ -151,6 +151,7 @@ pub(crate) fn insert_node(
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
         router_ports: None,
+        trusted_clients: None,
         tcp_ports: Vec::new(),
         lacks_isolation: false,
     };

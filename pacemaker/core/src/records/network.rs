@@ -31,6 +31,9 @@ pub struct ClusterNetwork {
     /// The isolation of applications.
     #[serde(default, skip_serializing_if = "is_default")]
     pub isolation: ClusterIsolation,
+    /// The proxies that a router trusts unless its node has its own list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trusted_clients: Vec<Network>,
 }
 
 /// The isolation of applications from each other.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId};
+use common::network::Network;
 use common::node::{Node, NodeState, Role};
 use common::public_url::RouterPorts;
 use common::time::Timestamp;
@@ -58,6 +59,9 @@ pub struct NodeRecord {
     /// The TCP ports of applications on which its router listens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp_ports: Vec<u16>,
+    /// The proxies on other machines that its own configuration lists. None until its router has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trusted_clients: Option<Vec<Network>>,
     /// True if the cluster is isolated, but its heart cannot isolate. It gets no new application processes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_isolation: bool,

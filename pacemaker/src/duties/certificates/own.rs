@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::certificate::OWN_AUTHORITY_PREFIX;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use rcgen::{
@@ -24,7 +25,7 @@ pub(crate) const BACKDATED: Span = Span::seconds(3600);
 pub(crate) fn create(cluster: &str, now: Timestamp) -> Result<(String, Secret), rcgen::Error> {
     let key = KeyPair::generate()?;
     let mut parameters = base_params(now, AUTHORITY_LIFETIME);
-    let name = format!("Paasmaker {cluster}");
+    let name = format!("{OWN_AUTHORITY_PREFIX}{cluster}");
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -31,6 +31,7 @@ use crate::health::condition;
 use crate::jobs::story::{self, story_of};
 use crate::managed_servers::settings;
 use crate::routes::addresses::{self, Addresses};
+use crate::routes::https::redirects_with_any_certificate;
 use crate::routes::rules;
 use crate::routes::table::{self, reachable_hostnames};
 use crate::toolchains;
@@ -163,7 +164,13 @@ fn type_view(state: &State, version: &Version, spec: &InstanceTypeSpec) -> Insta
 fn urls(state: &State, application: &Application, version: &Version, addresses: &Addresses<'_>) -> Vec<String> {
     reachable_hostnames(state, application, version)
         .into_iter()
-        .map(|(name, instance_type)| addresses.url_after_redirect(&name, &instance_type.https))
+        .map(|(name, instance_type)| {
+            if redirects_with_any_certificate(application, version, instance_type) {
+                addresses.url_after_redirect(&name)
+            } else {
+                addresses.url(&name)
+            }
+        })
         .collect()
 }
 

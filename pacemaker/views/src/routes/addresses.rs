@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use common::application::HttpsSpec;
 use common::assignment::Subject;
 use common::id::NodeId;
 use common::node::Role;
@@ -34,12 +33,9 @@ impl Addresses<'_> {
         self.ports.url(hostname, is_trusted)
     }
 
-    /// The URL at which the visitors of an instance type arrive. Routers redirect to HTTPS with any certificate.
-    pub(crate) fn url_after_redirect(&self, hostname: &str, https: &HttpsSpec) -> String {
-        if https.redirect {
-            return self.ports.url(hostname, self.certificates.of(hostname).is_some());
-        }
-        self.url(hostname)
+    /// The URL of a hostname that routers redirect to HTTPS with any certificate.
+    pub(crate) fn url_after_redirect(&self, hostname: &str) -> String {
+        self.ports.url(hostname, self.certificates.of(hostname).is_some())
     }
 
     /// Completes the URLs in the environment of a process. They ignore the redirect, because processes do not trust the

@@ -18,6 +18,8 @@ use pacemaker_core::records::instances::Instance;
 use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
 use pacemaker_core::routes::table::{self, api_hostnames};
 
+use crate::routes::https;
+
 /// The complete routing table.
 pub fn routes(state: &State) -> RoutingTable {
     let routes = state.route_table().values().flatten();
@@ -31,6 +33,8 @@ pub fn routes(state: &State) -> RoutingTable {
         pages: pages.collect(),
         api: api_hostname(state),
         former_apis: api_hostnames(state).skip(1).collect(),
+        https_by_default: https::default_hostnames(state),
+        trusted_clients: state.network().trusted_clients.clone(),
     }
 }
 

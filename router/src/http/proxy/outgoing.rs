@@ -1,9 +1,11 @@
 //! A request on its way to a backend, with everything needed to send it again.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::network::VISITOR_HEADER;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, TE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -100,8 +102,10 @@ impl OutgoingRequest {
         FileKey::new(self.target(), prefix.unwrap_or_default(), &self.headers)
     }
 
-    /// Adds the secret for the local API proxy.
-    pub(super) fn add_proxy_secret(&mut self, proxy_secret: HeaderValue) {
+    /// Adds the secret for the local API proxy, and the visitor's address that the secret vouches for.
+    pub(super) fn add_proxy_secret(&mut self, proxy_secret: HeaderValue, visitor: IpAddr) {
+        let visitor = HeaderValue::try_from(visitor.to_canonical().to_string());
+        self.headers.insert(VISITOR_HEADER, visitor.expect("an address is allowed in a header"));
         self.headers.insert(ROUTER_SECRET_HEADER, proxy_secret);
     }
 

@@ -6,12 +6,15 @@
 use common::certificate::CHECK_PATH;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Response, StatusCode};
+use node::tls::wall_clock;
 
 use super::PreparedRequest;
-use crate::connections::client::{Client, Scheme};
+use crate::connections::client::Client;
+use crate::http::answer;
 use crate::http::body::ResponseBody;
 use crate::http::record::Record;
 use crate::rules::redirects;
+use crate::table::routes::HttpsRedirect;
 use crate::worker::Worker;
 
 const ACME_CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
@@ -30,10 +33,10 @@ pub(super) fn respond(
     if let Some(response) = challenge(worker, prepared) {
         return Some(Box::new(response));
     }
-    if client.scheme != Scheme::Http {
+    if !prepared.may_redirect {
         return None;
     }
-    redirect_to_https(worker, record, prepared).map(Box::new)
+    redirect_to_https(worker, client, record, prepared).map(Box::new)
 }
 
 fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
@@ -60,21 +63,33 @@ fn is_token(token: &str) -> bool {
     (1..=TOKEN_MAX_BYTES).contains(&token.len()) && token.bytes().all(is_part)
 }
 
-/// Redirects to HTTPS if the application wants that and has a certificate.
+/// Redirects to HTTPS if the hostname has the certificate that its route waits for.
 fn redirect_to_https(
     worker: &Worker,
+    client: &Client,
     record: &mut Record,
     prepared: &PreparedRequest,
 ) -> Option<Response<ResponseBody>> {
-    if prepared.is_secure || worker.shared.https.is_none() {
+    let name = prepared.hostname.as_str();
+    let (rule, statistics) = worker.with_table(|table| {
+        let route = table.lookup_redirecting(name)?;
+        Some((route.https_redirect, route.statistics.clone()))
+    })?;
+
+    // An application may answer challenges itself, and load balancers follow no redirects.
+    let outgoing = &prepared.outgoing;
+    let is_challenge = outgoing.uri.path().starts_with(ACME_CHALLENGE_PREFIX);
+    if is_challenge || answer::is_health_check(&outgoing.method, &outgoing.uri) {
+        return None;
+    }
+    if rule != HttpsRedirect::Requested && is_behind_local_web_server(worker, client) {
+        return None;
+    }
+    // The certificate may have expired since, and the hostnames of a wildcard have different certificates.
+    if rule == HttpsRedirect::IfTrusted && !worker.shared.tls.current().is_trusted(name, wall_clock()) {
         return None;
     }
 
-    let name = prepared.hostname.as_str();
-    let statistics = worker.with_table(|table| {
-        let route = table.lookup_redirecting(name)?;
-        Some(route.statistics.clone())
-    })?;
     let location = location(secure_origin(worker, prepared, name)?, prepared)?;
 
     record.set_statistics(&statistics);
@@ -82,6 +97,13 @@ fn redirect_to_https(
     let mut response = text(status, "This site uses HTTPS.\n".to_owned());
     response.headers_mut().insert(LOCATION, location);
     Some(response)
+}
+
+/// True for a request from a web server on this machine, if port 443 is not the router's. That server may not have
+/// HTTPS for the hostname.
+fn is_behind_local_web_server(worker: &Worker, client: &Client) -> bool {
+    let is_local_proxy = client.is_trusted && client.remote.ip().to_canonical().is_loopback();
+    is_local_proxy && worker.shared.https.as_ref().is_some_and(|https| https.port != "443")
 }
 
 /// The origin of a hostname with HTTPS; none without a certificate. If a client names a port, there is no load balancer

@@ -29,6 +29,8 @@ pub(super) struct PreparedRequest {
     pub(super) upgrade: Option<OnUpgrade>,
     /// The client used HTTPS, to this router or to a trusted proxy in front of it.
     pub(super) is_secure: bool,
+    /// Some hostname redirects to HTTPS, and this request neither used HTTPS nor claims that it did.
+    pub(super) may_redirect: bool,
     /// The address of the client, or of the visitor behind a trusted client.
     pub(super) visitor_address: IpAddr,
     /// Set if the hostname has rules.
@@ -74,6 +76,12 @@ impl PreparedRequest {
             is_trusted: client.is_trusted,
         };
         let headers = &mut parts.headers;
+        // Even an untrusted proxy is believed here, because it would bring the redirected visitor back forever. Its
+        // header is removed in the next step.
+        let may_redirect = client.scheme == Scheme::Http
+            && worker.shared.https.is_some()
+            && worker.with_table(|table| table.has_redirects())
+            && !headers::is_forwarded_https(headers);
         let id = headers::forward_request(headers, &origin, || worker.random.request_id());
         record.set_request_id(id);
 
@@ -92,7 +100,7 @@ impl PreparedRequest {
 
         let mut outgoing = OutgoingRequest::new(parts, body, client, record);
         outgoing.target = original_target;
-        Ok(Box::new(Self { hostname, outgoing, upgrade, is_secure, visitor_address, visit: None }))
+        Ok(Box::new(Self { hostname, outgoing, upgrade, is_secure, may_redirect, visitor_address, visit: None }))
     }
 
     pub(super) fn access_request(&self) -> AccessRequest {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use common::application::{HttpsSpec, TimeoutsSpec};
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, VersionNumber};
@@ -14,8 +15,9 @@ use http::HeaderValue;
 use pacemaker_client::Waker;
 use tokio::sync::Notify;
 
-use super::{CompiledRoute, CompiledTable, CompiledWeight};
+use super::{CompiledRoute, CompiledTable, CompiledWeight, HttpsRedirect};
 use crate::config::ApiProxy;
+use crate::connections::keyring::Keyring;
 use crate::rules::RuleCompiler;
 use crate::statistics::tally::{Tallies, TallySender};
 use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
@@ -29,6 +31,16 @@ const API_TIMEOUT: Span = Span::seconds(3_600);
 fn hsts(span: Span) -> HeaderValue {
     let text = format!("max-age={}", span.duration().as_secs());
     HeaderValue::try_from(text).expect("a word and a number are allowed in a header")
+}
+
+fn https_redirect(table: &RoutingTable, pattern: &str, route: &Route) -> HttpsRedirect {
+    if route.https.redirect {
+        return HttpsRedirect::Requested;
+    }
+    if !table.https_by_default.contains(pattern) {
+        return HttpsRedirect::Never;
+    }
+    if route.asks_for_password() { HttpsRedirect::ForPassword } else { HttpsRedirect::IfTrusted }
 }
 
 /// The route to the API, in the form of an application's route with ID 0.
@@ -74,6 +86,8 @@ pub(crate) struct Registry {
     api_proxy: Option<ApiProxy>,
     /// Wakes the backends that sleep.
     pub(crate) waker: Option<Waker>,
+    /// The certificates that decide which hostnames redirect to HTTPS.
+    pub(crate) keyring: Arc<Keyring>,
 }
 
 #[derive(Debug)]
@@ -98,6 +112,7 @@ impl Registry {
             numbers: 0,
             api_proxy: None,
             waker: None,
+            keyring: Arc::default(),
         }
     }
 
@@ -119,7 +134,8 @@ impl Registry {
             exact: HashMap::with_capacity(table.routes.len()),
             api: table.api.clone(),
             previous_apis: table.former_apis.clone(),
-            redirects: table.routes.values().any(|route| route.https.redirect),
+            has_default_redirects: !table.https_by_default.is_empty(),
+            trusted_clients: table.trusted_clients.clone(),
             has_rules: table.has_rules,
             ..CompiledTable::default()
         };
@@ -128,7 +144,10 @@ impl Registry {
         let mut statistics = HashMap::new();
         for (pattern, route) in &table.routes {
             let tcp = route.rules.tcp;
-            let route = Arc::new(self.compile_route(route, route.has_rules(), &mut statistics));
+            let route = Arc::new(CompiledRoute {
+                https_redirect: https_redirect(table, pattern, route),
+                ..self.compile_route(route, route.has_rules(), &mut statistics)
+            });
             match (tcp, pattern.strip_prefix("*.")) {
                 (Some(service), _) => compiled.ports.insert(service.port, route),
                 (None, Some(parent)) => compiled.wildcards.insert(parent.into(), route),
@@ -156,6 +175,7 @@ impl Registry {
             .filter(|entry| entry.removed_in.is_none())
             .map(|entry| Arc::clone(&entry.backend))
             .collect();
+        compiled.decide_redirects(&self.keyring);
         compiled
     }
 
@@ -196,7 +216,8 @@ impl Registry {
             speaks_http1,
             buffers_uploads: route.buffers_uploads && speaks_http1,
             statistics: Arc::clone(counters),
-            redirects: route.https.redirect,
+            https_redirect: HttpsRedirect::Never,
+            redirects: AtomicBool::new(false),
             hsts: route.https.hsts.map(hsts),
             proxy_secret: None,
             paths,
@@ -334,10 +355,7 @@ mod tests {
             cluster: String::new(),
             generation: Generation(generation),
             routes: routes.iter().map(|(pattern, route)| ((*pattern).to_owned(), route.clone())).collect(),
-            api: None,
-            former_apis: Vec::new(),
-            has_rules: false,
-            pages: [].into(),
+            ..RoutingTable::default()
         }
     }
 

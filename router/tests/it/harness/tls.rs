@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::certificate::Certificate;
 use common::secret::Secret;
-use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
@@ -34,6 +34,22 @@ pub(crate) fn certificate_until(names: &[&str], year: i32) -> Certificate {
     Certificate {
         names: names.into_iter().collect(),
         chain: params.self_signed(&key).unwrap().pem(),
+        key: Secret::new(key.serialize_pem()),
+    }
+}
+
+/// A certificate of one hostname until the end of `year`, signed by an authority with this name.
+pub(crate) fn certificate_from(authority: &str, name: &str, year: i32) -> Certificate {
+    let mut authority_params = CertificateParams::default();
+    authority_params.distinguished_name.push(DnType::CommonName, authority);
+    let issuer = Issuer::new(authority_params, KeyPair::generate().unwrap());
+
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+    params.not_after = date_time_ymd(year, 12, 31);
+    Certificate {
+        names: [name.to_owned()].into(),
+        chain: params.signed_by(&key, &issuer).unwrap().pem(),
         key: Secret::new(key.serialize_pem()),
     }
 }

@@ -22,8 +22,14 @@ show 'pm domain cert dns' --with '--endpoint http://127.0.0.1:8800' --input righ
 # A router with the page's setting believes a proxy at one of Cloudflare's addresses.
 block yaml >"$work/paasmaker.yml"
 add_server two --config "$work/paasmaker.yml"
-eventually prints 'a proxy that is not trusted on node 1 ' pm cluster status
 ip address add 104.16.0.1/32 dev bridge
 eventually curl --disable --fail --insecure --interface 104.16.0.1 --connect-to ::two: \
     --header 'X-Forwarded-For: 198.51.100.7' https://shop.example.com/
 eventually prints 198.51.100.7 pm logs shop --requests
+
+# The first router gets the setting from the cluster.
+request_through_first_router() {
+    curl --disable --fail --insecure --interface 104.16.0.1 --connect-to ::one: \
+        --header 'X-Forwarded-For: 198.51.100.8' https://shop.example.com/ && pm logs shop --requests
+}
+eventually prints 198.51.100.8 request_through_first_router

@@ -13,7 +13,6 @@ show 'pm deploy'
 show 'pm service standby'
 show 'pm scale'
 show 'pm domain add'
-show 'pm set'
 show 'pm cluster bucket' --with --passphrase-stdin --input $'secret key\nthe passphrase of a guide'
 cp "$shown" lines.txt
 start_receiver

@@ -21,5 +21,4 @@ pm cron run shop sessions
 
 replace 127.0.0.1 203.0.113.1
 show 'pm domain add'
-eval "$(block sh 5)"
 eventually prints 'Orders: 1' curl -fsS https://shop.example.com/

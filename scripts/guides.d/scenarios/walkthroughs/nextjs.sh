@@ -20,5 +20,4 @@ eval "$(block sh 4)"
 
 replace 127.0.0.1 203.0.113.1
 show 'pm domain add'
-eval "$(block sh 5)"
 eventually prints 'Orders: ' curl -fsS https://shop.example.com/

@@ -6,12 +6,7 @@ pm service create shop db --plugin postgres
 pm deploy
 pm service shell shop db <<<'CREATE TABLE orders AS SELECT 4711 AS id'
 
-# Only the first server trusts a proxy, so the report names the others.
-echo 'trusted_clients: [198.51.100.7]' | ssh root@one 'cat >>/etc/paasmaker/paasmaker.yml && systemctl restart paasmaker'
-eventually prints 'state +running' pm status shop
-
 show 'pm up --add' --with --minimal
-prints 'a proxy that is not trusted on node 2 .two., node 3 .three.' cat "$shown"
 show 'pm cluster what-if' --any-status
 show 'pm service standby'
 show 'pm scale'

@@ -289,3 +289,32 @@ fn url_has_https_once_the_redirect_begins_even_if_the_cluster_signs() {
     world.deploy_ok(&hello(1));
     assert_eq!(urls(&world), [format!("http://{MAIN}/")]);
 }
+
+#[test]
+fn hostnames_redirect_by_default_without_a_change_to_the_stored_route() {
+    let mut world = World::new(85, 1);
+
+    world.deploy_ok(&hello(1));
+
+    let table = pacemaker_views::routes::table::routes(&world.state);
+    assert!(table.https_by_default.contains(MAIN));
+    assert!(!table.routes[MAIN].https.redirect);
+}
+
+#[test]
+fn redirect_that_is_turned_off_differs_from_a_missing_key() {
+    let web = InstanceTypeName::parse("web").unwrap();
+    for (keys, value, expected) in [
+        ("", None, false),
+        ("https: {hsts: 1y}, redirects: /a /b", None, false),
+        ("https: {redirect: false}", None, true),
+        ("", Some("false"), true),
+        ("https: {redirect: true}", Some("off"), true),
+    ] {
+        let text = format!("instances: [{{name: admin, https: {{redirect: false}}}}, {{name: web, {keys}}}]");
+        let values = value.iter().map(|value| ("https.redirect".to_owned(), (*value).to_owned())).collect();
+        let overrides = common::manifest::overrides::Overrides::from([(web.clone(), values)]);
+
+        assert_eq!(common::manifest::sets_https_redirect(&text, &overrides, &web), expected, "{keys} {value:?}");
+    }
+}

@@ -1,36 +1,48 @@
-//! The advice on routers that lack `trusted_clients`.
+//! The trusted proxies that routers share.
 
-use pacemaker_views::routes::proxies::advice_on_proxies;
+use common::id::NodeId;
+use common::public_url::RouterPorts;
+use pacemaker_core::command::{Command, RecordRouterPorts};
+use pacemaker_views::routes::table::routes;
 
 use super::hello;
 use crate::world::World;
 
-/// The advice for two routers with these settings. A router without a setting is too old to report it.
-fn advice(settings: [Option<&[&str]>; 2]) -> Option<String> {
+fn two_routers() -> World {
     let mut world = World::new(83, 2);
     world.deploy_ok(&hello(1));
-    assert_eq!(world.reports.routers.len(), settings.len());
+    world
+}
 
-    for (router, ranges) in world.reports.routers.values_mut().zip(settings) {
-        router.report.trusted_clients =
-            ranges.map(|ranges| ranges.iter().map(|range| range.parse().unwrap()).collect());
-    }
-    advice_on_proxies(&world.state, &world.reports)
+/// Lets a router report its configuration, and returns the proxies in the routing table.
+fn report(world: &mut World, node: NodeId, ranges: &[&str]) -> String {
+    let mut report = world.reports.routers[&node].report.clone();
+    report.ports = Some(RouterPorts { http: 80, https: Some(443) });
+    report.trusted_clients = Some(ranges.iter().map(|range| range.parse().unwrap()).collect());
+
+    let record = RecordRouterPorts::if_new(&world.state, node, &report).unwrap();
+    world.apply(&Command::RecordRouterPorts(record)).unwrap();
+    assert_eq!(RecordRouterPorts::if_new(&world.state, node, &report), None);
+    common::network::list(&routes(&world.state).trusted_clients)
 }
 
 #[test]
-fn router_that_lacks_the_proxy_of_another_router_is_named() {
-    for own_setting in [&[][..], &["127.0.0.1"]] {
-        let advice = advice([Some(&["104.16.0.0/13"]), Some(own_setting)]).unwrap();
+fn new_router_gets_the_proxies_of_the_others_except_local_web_servers() {
+    let mut world = two_routers();
+    let before = routes(&world.state).generation;
 
-        assert!(advice.starts_with("The router of node 1 ") && advice.contains("not trusted on node 2 "), "{advice}");
-    }
+    report(&mut world, NodeId(1), &["104.16.0.0/13", "127.0.0.1"]);
+
+    assert!(routes(&world.state).generation > before);
+    assert_eq!(report(&mut world, NodeId(2), &[]), "104.16.0.0/13");
 }
 
 #[test]
-fn different_proxies_local_web_servers_and_older_routers_need_no_advice() {
-    assert_eq!(advice([Some(&[]), Some(&[])]), None);
-    assert_eq!(advice([Some(&["10.1.0.1"]), Some(&["10.2.0.1"])]), None);
-    assert_eq!(advice([Some(&["127.0.0.0/8", "::1"]), Some(&[])]), None);
-    assert_eq!(advice([Some(&["10.1.0.1"]), None]), None);
+fn proxy_is_trusted_until_the_last_router_stops_listing_it() {
+    let mut world = two_routers();
+    report(&mut world, NodeId(1), &["10.1.0.0/16"]);
+    assert_eq!(report(&mut world, NodeId(2), &["10.1.0.0/16", "10.2.0.0/16"]), "10.1.0.0/16, 10.2.0.0/16");
+
+    assert_eq!(report(&mut world, NodeId(2), &[]), "10.1.0.0/16");
+    assert_eq!(report(&mut world, NodeId(1), &[]), "");
 }
