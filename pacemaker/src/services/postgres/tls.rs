@@ -31,7 +31,7 @@ pub(super) async fn connect(mut config: Config) -> Result<(Client, Connection<So
     }
 }
 
-/// True if the handshake failed, or if `pg_hba.conf` has no line for the connection. A wrong password is not sent again.
+/// True if the handshake failed, or if `pg_hba.conf` has no line for the connection. A wrong password is final.
 fn may_work_without_tls(error: &Error) -> bool {
     let is_handshake = error.source().is_some_and(|source| source.is::<HandshakeError>());
     is_handshake || error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
