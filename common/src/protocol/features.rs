@@ -53,6 +53,7 @@ features! {
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         PublicFiles: "publishing files with `public_files`",
         FailedServices: "failing a job whose services cannot be provided",
+        SharedProxies: "trusted proxies that all routers share",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",
         NumberedRollbacks: "rollbacks that name their release",
