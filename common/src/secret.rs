@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::format::SecretFormat;
+pub(crate) use self::masking::looks_like_secret;
 pub use self::masking::{is_secret_name, texts_to_mask};
 
 /// The text that replaces a secret in output.

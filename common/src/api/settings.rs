@@ -118,7 +118,7 @@ pub struct SettingChange {
     pub instance_type: Option<InstanceTypeName>,
     /// The new value; omit it to unset the variable.
     pub value: Option<Secret>,
-    /// True if the value must never be shown again.
+    /// True if the value must never be shown again. Otherwise, the cluster decides by its name and its text.
     #[serde(default)]
     pub is_secret: bool,
 }

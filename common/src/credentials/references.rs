@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{FORWARDED, is_template};
 use crate::assignment::ServiceCredentials;
 use crate::id::InstanceTypeName;
-use crate::secret::texts_to_mask;
+use crate::secret::{looks_like_secret, texts_to_mask};
 use crate::settings::VALUE_MAX_BYTES;
 use crate::text::join_or;
 
@@ -147,7 +147,14 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
     result
 }
 
-/// True if a value looks like a secret, and that secret is more than a reference.
+/// True if a variable is a secret by its name or its value, however it was set. A reference alone is not a secret.
+///
+/// Rollbacks use this while they apply the log, so a change of the rule needs a protocol feature.
+pub fn is_secret_variable(name: &str, value: &str) -> bool {
+    if has_reference(value) { reveals_secret(name, value) } else { looks_like_secret(name, value) }
+}
+
+/// True if logs would mask a part of a value if it were a secret, and that part is more than a reference.
 pub fn reveals_secret(name: &str, value: &str) -> bool {
     let is_literal = |text: &String| {
         let is_written_out = value.contains(text.as_str()) && !text.contains("${{");

@@ -51,6 +51,7 @@ features! {
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
+        RecognizedSecrets: "sealing variables that are secrets by their name or value",
         FailedServices: "failing a job whose services cannot be provided",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",

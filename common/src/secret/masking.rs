@@ -10,9 +10,13 @@
 //! | with a URL or a connection string | the password in it |
 //! | with JSON, such as `PM_SERVICES` | the members whose names say that they are secrets, and passwords in URLs |
 
+mod recognition;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+
+pub(crate) use self::recognition::looks_like_secret;
 
 /// The minimum length of a string that is masked because of the variable's name.
 const NAMED_MIN_BYTES: usize = 4;

@@ -115,6 +115,13 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
         assert!(listed.lines().any(is_row), "{listed}");
     }
 
+    let values = ["env", "set", "bot", "SMTP_URL=smtp://me:Zq81xKp2vv@mail.test", "NEXT_PUBLIC_KEY=readable"];
+    dev.pm(&values).await?.success()?;
+    let exported = dev.pm(&["env", "export", "bot"]).await?.success()?.stdout;
+    assert!(exported.contains("# SMTP_URL is a secret") && exported.contains("readable"), "{exported}");
+    let revealed = dev.pm(&["env", "get", "bot", "SMTP_URL"]).await?.success()?.stdout;
+    assert!(revealed.contains("Zq81xKp2vv"), "{revealed}");
+
     let unknown = dev.pm(&["env", "set", "bot", "A=${{services.db.url}}"]).await?;
     assert!(unknown.failure()?.stderr.contains("unknown service `db`"));
     let removed = dev.pm(&["workspace", "set", "default", "--env", "API_KEY="]).await?;

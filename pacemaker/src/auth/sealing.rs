@@ -63,7 +63,7 @@ impl Sealer {
     /// Opens a sealed value.
     pub(crate) fn open(&self, name: &str, sealed: &str) -> Result<String, OpenError> {
         let open = || {
-            let mut bytes: Vec<u8> = sealed
+            let mut bytes: Vec<u8> = Sealed::digits_of(sealed)
                 .as_bytes()
                 .chunks(2)
                 .map(|digits| {

@@ -8,7 +8,6 @@ use common::api::definitions::{
     CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET, SET_PREVIEWS, START, STOP,
     SetRequest, UNDELETE, UndeleteRequest, VALUES,
 };
-use common::api::settings::SettingChange;
 use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
@@ -22,9 +21,9 @@ use pacemaker_core::lookups::plans;
 use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Version;
 use pacemaker_core::records::definitions::{DataSource, Definition};
-use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::definition::compile::{self, read_manifest};
+use pacemaker_views::definition::secrets::value_to_store;
 use pacemaker_views::definition::{self, deleted, previews, publication};
 use pacemaker_views::managed_servers::settings::check_has_server;
 
@@ -34,7 +33,7 @@ use super::endpoint::{Call, Route, typed_route};
 use super::error::{ApiResult, Failure};
 use super::extract::IdempotencyKey;
 use super::scopes::find_application;
-use super::values::{invalid, seal};
+use super::values::{invalid, new_value};
 use super::written_files::propose_checked;
 use super::{Api, images, keep};
 
@@ -309,14 +308,11 @@ async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Previews
         let mut wanted = definition_of(state, application);
 
         let previews = &mut wanted.previews;
-        for SettingChange { name, value, is_secret, .. } in &call.body.variables {
-            let was_secret = matches!(previews.variables.remove(name.as_str()), Some(Value::Secret(_)));
-            let value = match value {
-                Some(value) if *is_secret || was_secret => Value::Secret(seal(&api, name, value)?),
-                Some(value) => Value::Plain(value.reveal().to_owned()),
-                None => continue,
-            };
-            previews.variables.insert(name.to_string(), value);
+        for change in &call.body.variables {
+            let current = previews.variables.remove(change.name.as_str());
+            if let Some(new) = new_value(&api, change)? {
+                previews.variables.insert(change.name.to_string(), value_to_store(state, new, current.as_ref()));
+            }
         }
         if let Some(command) = &call.body.scrub {
             previews.scrub = Some(command.clone()).filter(|command| !command.trim().is_empty());

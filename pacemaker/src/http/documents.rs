@@ -1,5 +1,6 @@
 //! Exporting definitions, and applying them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::api::definitions::Defined;
@@ -10,11 +11,14 @@ use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{Define, Rejection};
 use pacemaker_core::definition::define::Operation;
+use pacemaker_core::definition::variable_name;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::scopes::workspace_scope;
 use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::definitions::Variables;
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::definition::document::{self, Unmentioned};
+use pacemaker_views::definition::secrets::{NewValue, value_to_store};
 use pacemaker_views::definition::{self, compile};
 
 use super::Api;
@@ -23,7 +27,7 @@ use super::definitions::{check_scrub, propose, to_response};
 use super::deployments::may_deploy;
 use super::endpoint::{Call, Route, typed_route};
 use super::error::ApiResult;
-use super::values::invalid;
+use super::values::{invalid, is_valid_value};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed_route(&EXPORT, export), typed_route(&APPLY, apply)]
@@ -59,7 +63,7 @@ async fn apply(api: Arc<Api>, call: Call<(), NoQuery, ApplyRequest>) -> ApiResul
         .document
         .applications
         .keys()
-        .map(|name| api.read(|state| derive(state, &call.caller, &call.body, name)))
+        .map(|name| api.read(|state| derive(&api, state, &call, name)))
         .collect::<ApiResult<_>>()?;
 
     let mut jobs = Vec::new();
@@ -70,7 +74,14 @@ async fn apply(api: Arc<Api>, call: Call<(), NoQuery, ApplyRequest>) -> ApiResul
     Ok(Defined { jobs })
 }
 
-fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &ApplicationName) -> ApiResult<Define> {
+fn derive(
+    api: &Api,
+    state: &State,
+    call: &Call<(), NoQuery, ApplyRequest>,
+    name: &ApplicationName,
+) -> ApiResult<Define> {
+    let caller = &call.caller;
+    let request = &call.body;
     let workspace = &request.workspace;
     let document = request.document.applications[name].clone();
     may_deploy(state, caller, workspace, name)?;
@@ -91,9 +102,29 @@ fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &Applica
     }
 
     let unmentioned = if request.prune { Unmentioned::Prune } else { Unmentioned::Keep };
+    let variables = values_to_store(api, state, &document.variables, &wanted.variables);
+    let preview_variables = values_to_store(api, state, &document.preview_variables, &wanted.previews.variables);
     let define = document::applied(wanted, document, unmentioned)
-        .and_then(|wanted| compile::define(state, workspace, name, wanted, Operation::Edit))
+        .and_then(|mut wanted| {
+            wanted.variables.extend(variables);
+            wanted.previews.variables.extend(preview_variables);
+            compile::define(state, workspace, name, wanted, Operation::Edit)
+        })
         .map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
     check_scrub(state, caller, &define)?;
     Ok(define)
+}
+
+/// The variables of a document, with its secrets sealed. Invalid values are left out, so that they stay plain and the
+/// check of the definition refuses them.
+fn values_to_store(api: &Api, state: &State, texts: &BTreeMap<String, String>, current: &Variables) -> Variables {
+    texts
+        .iter()
+        .filter(|(_, text)| is_valid_value(text))
+        .map(|(key, text)| {
+            let name = variable_name(key);
+            let new = NewValue { name, plain: Some(text.as_str()), sealed: api.context.sealer.seal(name, text) };
+            (key.clone(), value_to_store(state, new, current.get(key)))
+        })
+        .collect()
 }

@@ -37,7 +37,11 @@ async fn search(
     let has_requests = search.requests || search.request.is_some();
     let secrets = api.read(|state| {
         let application = state.applications().get(&application)?;
-        Some(if has_requests { masking::secrets_of(application, &api.context.sealer) } else { Vec::new() })
+        Some(if has_requests {
+            masking::secrets_of(application, &api.context.sealer)
+        } else {
+            masking::plain_secrets_of(application)
+        })
     });
     let Some(secrets) = secrets else {
         let detail = format!("There is no application {application}.");

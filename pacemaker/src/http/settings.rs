@@ -10,11 +10,11 @@ use common::api::settings::{
 };
 use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
-use common::credentials::references;
+use common::credentials::references::{self, is_secret_variable};
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
 use common::protocol::Feature;
-use common::secret::{Secret, is_secret_name};
+use common::secret::Secret;
 use common::settings::{Settings, VariableName};
 use common::suggestions::records_generation;
 use pacemaker_core::State;
@@ -26,13 +26,14 @@ use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::releases::change::settings_of_application;
 use pacemaker_views::definition::retry::define_retry;
+use pacemaker_views::definition::secrets::value_to_store;
 use pacemaker_views::deployment::images::define_with_images;
 use pacemaker_views::releases::imports::replaces_protected_value;
 use pacemaker_views::releases::overrides;
 use pacemaker_views::releases::required::ignores_setting;
 use pacemaker_views::releases::reveal::{self, SealedVariables};
 
-use super::values::{invalid_value, is_valid_value};
+use super::values::new_value;
 use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -41,6 +42,9 @@ use crate::http::extract::IdempotencyKey;
 use crate::http::protocol::is_from_older_pm;
 use crate::http::scopes::unknown_scope;
 use crate::http::written_files::propose_checked;
+
+/// The values of an application's settings, by instance type and name.
+type StoredValues = BTreeMap<(Option<InstanceTypeName>, VariableName), Value>;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -64,10 +68,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiRes
             .map(|setting| SettingView {
                 name: setting.name.clone(),
                 instance_type: setting.instance_type.cloned(),
-                value: match setting.value {
-                    Value::Plain(text) => Some(text.clone()),
-                    Value::Secret(_) => None,
-                },
+                value: (!setting.value.is_secret(setting.name.as_str())).then(|| setting.value.text().to_owned()),
                 source: None,
                 service: None,
             })
@@ -177,7 +178,7 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
                 Some(SettingView {
                     name: name.parse().ok()?,
                     instance_type: Some(spec.name.clone()),
-                    value: (!is_secret_name(name)).then(|| value.clone()),
+                    value: (!is_secret_variable(name, value)).then(|| value.clone()),
                     source: Some(source(name).to_owned()),
                     service: None,
                 })
@@ -192,8 +193,8 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
     let skipped = skipped_imports(&api, &request).await;
     request.changes.retain(|change| !skipped.contains(&change.name));
 
-    let secrets = known_secrets(&api, &request);
-    api.read(|state| check_references(state, &request, &secrets))?;
+    let stored = stored_values(&api, &request);
+    api.read(|state| check_references(state, &request, &stored))?;
 
     let set_names: Vec<VariableName> =
         request.changes.iter().filter(|change| change.value.is_some()).map(|change| change.name.clone()).collect();
@@ -201,17 +202,8 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
 
     let mut changes: BTreeMap<_, SettingChanges> = BTreeMap::new();
     for change in request.changes {
-        // The next value of a secret is a secret too, until the setting is unset.
-        let is_secret = change.is_secret || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
-        let value = match &change.value {
-            None => None,
-            Some(value) if is_valid_value(value.reveal()) => Some(if is_secret {
-                Value::Secret(api.context.sealer.seal(change.name.as_str(), value.reveal()))
-            } else {
-                Value::Plain(value.reveal().to_owned())
-            }),
-            Some(_) => return Err(invalid_value(&change.name)),
-        };
+        let current = stored.get(&(change.instance_type.clone(), change.name.clone()));
+        let value = new_value(&api, &change)?.map(|new| api.read(|state| value_to_store(state, new, current)));
         changes.entry(change.instance_type).or_default().insert(change.name, value);
     }
 
@@ -294,7 +286,7 @@ fn replaced_secrets(
     for (instance_type, values) in changes {
         for (name, new) in values {
             let old = old_value(instance_type.as_ref(), name).or_else(|| old_value(None, name));
-            if matches!(old, Some(Value::Secret(_))) && new.is_some() && *new != old {
+            if old.as_ref().is_some_and(|old| old.is_secret(name.as_str())) && new.is_some() && *new != old {
                 names.insert(name.clone());
             }
         }
@@ -326,11 +318,7 @@ async fn propose(api: &Api, key: IdempotencyKey, command: command::ChangeSetting
 }
 
 /// Refuses references that would stay literal. Before the first release, the services are not known yet.
-fn check_references(
-    state: &State,
-    request: &ChangeSettings,
-    secrets: &BTreeSet<(Option<InstanceTypeName>, VariableName)>,
-) -> ApiResult<()> {
+fn check_references(state: &State, request: &ChangeSettings, stored: &StoredValues) -> ApiResult<()> {
     let current = find(state, &request.workspace, &request.application).and_then(Application::current_version);
     let services = current
         .map(|version| version.credentials.clone().unwrap_or_else(|| service_credentials(&version.spec.services)));
@@ -339,7 +327,8 @@ fn check_references(
     for change in request.changes.iter().filter(|change| !change.is_secret) {
         let name = &change.name;
         let value = change.value.as_ref().map_or("", Secret::reveal);
-        if references::has_reference(value) && secrets.contains(&(change.instance_type.clone(), name.clone())) {
+        let current = stored.get(&(change.instance_type.clone(), name.clone()));
+        if references::has_reference(value) && current.is_some_and(Value::is_declared_secret) {
             return Err(refuse(format!(
                 "`{name}` is a secret, and references in secrets are not resolved; remove it first with `pm env unset`."
             )));
@@ -373,19 +362,18 @@ fn find<'a>(state: &'a State, workspace: &WorkspaceStub, name: &ApplicationName)
     state.applications().get(&id)
 }
 
-/// The application's secret settings.
-fn known_secrets(api: &Api, request: &ChangeSettings) -> BTreeSet<(Option<InstanceTypeName>, VariableName)> {
+/// The settings that a request changes.
+fn stored_values(api: &Api, request: &ChangeSettings) -> StoredValues {
     api.read(|state| {
         let Some(application) = find(state, &request.workspace, &request.application) else {
-            return BTreeSet::new();
+            return StoredValues::new();
         };
         let retried = request.retry.and_then(|number| application.versions.get(&number));
 
         retried
             .map_or_else(|| settings_of_application(application), |release| &release.settings)
             .iter()
-            .filter(|setting| matches!(setting.value, Value::Secret(_)))
-            .map(|setting| (setting.instance_type.cloned(), setting.name.clone()))
+            .map(|setting| ((setting.instance_type.cloned(), setting.name.clone()), setting.value.clone()))
             .collect()
     })
 }

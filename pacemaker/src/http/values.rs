@@ -1,10 +1,12 @@
 //! Refuses values that are not allowed, and seals the values of variables and the commands of rehearsals.
 
 use common::api::rehearsals::RehearsalOptions;
+use common::api::settings::SettingChange;
 use common::secret::Secret;
 use common::settings::{VALUE_MAX_BYTES, VariableName};
 use pacemaker_core::records::rehearsals::{RehearsalOrder, SealedCommand};
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_views::definition::secrets::NewValue;
 
 use super::Api;
 use super::error::{ApiResult, Failure};
@@ -20,6 +22,17 @@ pub(super) fn seal(api: &Api, name: &VariableName, value: &Secret) -> ApiResult<
         return Err(invalid_value(name));
     }
     Ok(api.context.sealer.seal(name.as_str(), value.reveal()))
+}
+
+/// The value that a change sets; none if it unsets the variable.
+pub(super) fn new_value<'a>(api: &Api, change: &'a SettingChange) -> ApiResult<Option<NewValue<'a>>> {
+    let Some(value) = &change.value else { return Ok(None) };
+
+    Ok(Some(NewValue {
+        name: change.name.as_str(),
+        plain: (!change.is_secret).then(|| value.reveal()),
+        sealed: seal(api, &change.name, value)?,
+    }))
 }
 
 /// Turns the options of a rehearsal into its order, and seals its command.
@@ -44,7 +57,7 @@ pub(super) fn is_valid_value(value: &str) -> bool {
     value.len() <= VALUE_MAX_BYTES && !value.contains('\0')
 }
 
-pub(super) fn invalid_value(name: &VariableName) -> Failure {
+fn invalid_value(name: &VariableName) -> Failure {
     Failure::unprocessable(
         "invalid",
         "A value is not allowed.",

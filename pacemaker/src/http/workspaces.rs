@@ -4,20 +4,24 @@ use std::sync::Arc;
 
 use common::api::workspaces::{CHANGE, CREATE, DELETE, LIMIT, LIST, QUOTA, QuotaView, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
+use common::credentials::references::{has_reference, is_secret_variable};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::workspace::{Workspace, WorkspaceLimits};
 use pacemaker_core::State;
 use pacemaker_core::command::{self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome};
+use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::users::rights;
+use pacemaker_views::definition::secrets::{NewValue, value_to_store};
 use pacemaker_views::workspaces;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::values::{invalid, seal};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -44,6 +48,12 @@ pub(crate) fn visible(state: &State, caller: &Caller) -> Vec<Workspace> {
                 application.workspace == workspace.id && can_view(Scope::Application(application.id))
             })
     });
+
+    for workspace in &mut workspaces {
+        // Secrets that were stored as variables are listed like those that are sealed.
+        let hidden = workspace.variables.extract_if(.., |name, value| is_secret_variable(name.as_str(), value));
+        workspace.secrets.extend(hidden.map(|(name, _)| name));
+    }
     workspaces
 }
 
@@ -89,12 +99,54 @@ async fn change(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceChang
     let mut change = call.body;
     for (name, value) in &mut change.secrets {
         if let Some(value) = value {
-            *value = Secret::new(super::values::seal(&api, name, value)?.0);
+            *value = Secret::new(seal(&api, name, value)?.0);
         }
+    }
+
+    // A secret may have been set a moment ago, through another pacemaker.
+    api.catch_up().await;
+    let workspace = api.read(State::workspaces).into_iter().find(|workspace| workspace.stub == call.path);
+    if let Some(workspace) = workspace {
+        seal_variables(&api, &workspace, &mut change)?;
     }
 
     let command = Command::ChangeWorkspace(ChangeWorkspace { workspace: call.path, change });
     api.submit(call.key.attach_to(command)).await
+}
+
+/// Moves the variables that are secrets to the secrets of a change, sealed.
+fn seal_variables(api: &Api, workspace: &Workspace, change: &mut WorkspaceChange) -> ApiResult<()> {
+    for (name, text) in change.variables.clone() {
+        let Some(text) = text else { continue };
+        if change.secrets.contains_key(&name) {
+            continue;
+        }
+
+        let was_secret = workspace.secrets.contains(&name);
+        if has_reference(&text) && (was_secret || is_secret_variable(name.as_str(), &text)) {
+            return Err(invalid(format!(
+                "`{name}` is a secret, and the secrets of a workspace cannot have references; set it for each \
+                 application with `pm env set`."
+            )));
+        }
+
+        let sealed = seal(api, &name, &Secret::new(text.clone()))?;
+        let new = NewValue { name: name.as_str(), plain: (!was_secret).then_some(text.as_str()), sealed };
+        if let Value::Secret(Sealed(sealed)) = api.read(|state| value_to_store(state, new, None)) {
+            change.variables.remove(&name);
+            change.secrets.insert(name, Some(Secret::new(sealed)));
+        }
+    }
+
+    // A secret that was stored as a variable is listed as a secret, so clients remove it as one.
+    for (name, value) in &change.secrets {
+        let is_listed_as_secret =
+            workspace.variables.get(name).is_some_and(|text| is_secret_variable(name.as_str(), text));
+        if value.is_none() && is_listed_as_secret {
+            change.variables.entry(name.clone()).or_insert(None);
+        }
+    }
+    Ok(())
 }
 
 /// A role for a workspace does not allow changing its limits or its policy.

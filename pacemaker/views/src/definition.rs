@@ -20,9 +20,9 @@ pub mod retry;
 mod returning;
 mod risks;
 pub(crate) mod rollbacks;
+pub mod secrets;
 
 use common::application::ServiceSpec;
-use common::credentials::references::reveals_secret;
 use common::id::{ApplicationName, WorkspaceStub};
 use pacemaker_core::State;
 use pacemaker_core::definition::variable_name;
@@ -67,8 +67,5 @@ pub fn previous_code(application: &Application) -> Option<&Version> {
 
 /// True for a secret, and for a plain value that looks like one.
 fn is_secret(key: &str, value: &Value) -> bool {
-    match value {
-        Value::Plain(text) => reveals_secret(variable_name(key), text),
-        Value::Secret(_) => true,
-    }
+    value.is_secret(variable_name(key))
 }

@@ -75,7 +75,7 @@ pub(crate) enum EnvVerb {
         /// Give these variables the file's value, even if that replaces a secret or a service.
         #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
         replace: Vec<VariableName>,
-        /// Let `pm env list` and `pm env export` show the values.
+        /// Let `pm env list` and `pm env export` show the values, except passwords and keys.
         #[arg(long)]
         plain: bool,
         #[command(flatten)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use common::credentials::references::reveals_secret;
+use common::credentials::references::is_secret_variable;
 use common::secret::texts_to_mask;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -137,7 +137,7 @@ impl CommandRunner {
         secrets.extend(texts_to_mask("SECRET", call.input.trim()));
         let settings =
             call.arguments.iter().filter(|word| !word.starts_with('-')).filter_map(|word| word.split_once('='));
-        for (name, value) in settings.filter(|(name, value)| reveals_secret(name, value)) {
+        for (name, value) in settings.filter(|(name, value)| is_secret_variable(name, value)) {
             secrets.extend(texts_to_mask(name, value));
         }
     }

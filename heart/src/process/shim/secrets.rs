@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::fd::OwnedFd;
 
+use common::credentials::references::is_secret_variable;
 use common::secret::texts_to_mask;
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,8 @@ impl fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// Removes the secrets from an environment: the variables in `names`, and the platform's secrets.
+    /// Removes the secrets from an environment: the variables in `names`, and the platform's secrets. Other variables
+    /// stay, but are masked if they are secrets by their name or value.
     #[must_use]
     pub fn extract_from(environment: &mut BTreeMap<String, String>, names: &BTreeSet<String>) -> Self {
         let mut secrets = Self::default();
@@ -42,7 +44,17 @@ impl Secrets {
             secrets.masked.extend(texts_to_mask(name, &value));
             secrets.variables.insert(name.to_owned(), value);
         }
+        secrets.mask_recognized(environment);
         secrets
+    }
+
+    /// Masks the variables that are secrets by their name or value, except those of the platform.
+    pub(crate) fn mask_recognized(&mut self, variables: &BTreeMap<String, String>) {
+        for (name, value) in variables {
+            if !name.starts_with("PM_") && is_secret_variable(name, value) {
+                self.masked.extend(texts_to_mask(name, value));
+            }
+        }
     }
 
     /// The strings to mask.
@@ -70,6 +82,18 @@ impl Secrets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plain_variable_that_is_a_secret_is_masked_and_stays_in_the_environment() {
+        let mut environment: BTreeMap<String, String> = [("API_KEY", "sesame"), ("COMMIT", "14ab460bd93b")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+
+        let secrets = Secrets::extract_from(&mut environment, &BTreeSet::new());
+
+        assert_eq!(environment.len(), 2);
+        assert_eq!(secrets.masked, BTreeSet::from(["sesame".to_owned()]));
+    }
 
     #[test]
     fn secrets_are_removed_from_the_environment_and_passed_on_intact() {

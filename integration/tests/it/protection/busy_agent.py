@@ -39,8 +39,9 @@ async def changes_name_their_points(session):
 async def references_are_not_stored_as_secrets(session):
     await call(session, "change", "env", "set", "site-0", "TOKEN_ISSUER=${{app.url}}")
     mixed = "HOOK=${{app.url}}?token=" + SECRET
-    refused = await call(session, "change", "env", "set", "site-0", mixed, fails=True)
-    assert refused["errors"]["error"]["code"] == "usage", refused
+    await call(session, "change", "env", "set", "site-0", mixed)
+    listed = (await call(session, "inspect", "env", "list", "site-0"))["output"]
+    assert "HOOK" in listed and "?token=" not in listed, listed
 
 
 async def secrets_of_earlier_conversations_stay_hidden(session):

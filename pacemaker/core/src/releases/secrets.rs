@@ -55,7 +55,7 @@ pub(super) fn would_revive(state: &State, application: &Application, earlier: &V
     }
 
     let next = updated.as_ref().unwrap_or(earlier);
-    next.settings.iter().filter(|setting| is_sealed(setting.value)).any(|secret| {
+    next.settings.iter().filter(|setting| setting.value.is_secret(setting.name.as_str())).any(|secret| {
         current.settings.iter().all(|setting| setting.name != secret.name || setting.value != secret.value)
     })
 }
@@ -68,16 +68,12 @@ fn update_secrets(
     let mut names = BTreeSet::new();
     for (name, value) in values {
         let Some(current) = current_values.get(name) else { continue };
-        if *value != *current && (is_sealed(value) || is_sealed(current)) {
+        if *value != *current && (value.is_secret(name.as_str()) || current.is_secret(name.as_str())) {
             value.clone_from(current);
             names.insert(name.clone());
         }
     }
     names
-}
-
-const fn is_sealed(value: &Value) -> bool {
-    matches!(value, Value::Secret(_))
 }
 
 fn outdated_workspace_secrets<'a>(

@@ -10,7 +10,7 @@ use common::application::{SLEEP_MIN, VersionSpec};
 use common::credentials::default_variables;
 use common::credentials::references::{has_reference, reveals_secret};
 use common::id::{ApplicationId, WorkspaceId, WorkspaceStub};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::secret::is_secret_name;
 use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
@@ -57,7 +57,7 @@ impl LogCommand for ChangeWorkspace {
         workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
         let secrets = self.secrets_after(change.state, &mut workspace)?;
 
-        check(&workspace, change.state.protocol)?;
+        check(&workspace, change.state)?;
         if self.change.tags.contains_key(PREVIEW_OF) {
             let reason =
                 format!("the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed");
@@ -87,6 +87,7 @@ impl ChangeWorkspace {
             .iter()
             .find(|(name, value)| value.as_ref().is_some_and(|value| reveals_secret(name.as_str(), value)));
         if state.follows(ReplayRule::WorkspaceSecrets)
+            && !state.supports(Feature::RecognizedSecrets)
             && let Some((name, _)) = revealing
         {
             return Err(RejectionCode::Invalid.with(visible_secret(name)));
@@ -126,14 +127,16 @@ fn apply_entry_changes<K: Clone + Ord, V: Clone>(entries: &mut BTreeMap<K, V>, c
     }
 }
 
-fn check(Workspace { tags, variables, policy, .. }: &Workspace, protocol: ProtocolVersion) -> Result<(), Rejection> {
+fn check(Workspace { tags, variables, policy, .. }: &Workspace, state: &State) -> Result<(), Rejection> {
     check_tags("a workspace", tags)?;
     check_tags("the nodes of a workspace", &policy.node_tags)?;
 
     let bytes = variables.values().map(String::len).fold(0, usize::saturating_add);
+    // With this feature, the pacemaker that proposes the command has already sealed the secrets.
+    let refuses_secrets = !state.supports(Feature::RecognizedSecrets);
     let secret_variable = variables.iter().find(|(name, value)| {
-        let is_reference = ReplayRule::WorkspaceSecrets.applies_in(protocol) && has_reference(value);
-        is_secret_name(name.as_str()) && !is_reference
+        let is_reference = ReplayRule::WorkspaceSecrets.applies_in(state.protocol) && has_reference(value);
+        refuses_secrets && is_secret_name(name.as_str()) && !is_reference
     });
 
     let reason = if let Some((name, _)) = secret_variable {

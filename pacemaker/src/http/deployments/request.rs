@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use common::api::DeployRequest;
 use common::api::applications::{Observation, SuggestedService};
 use common::api::settings::SettingChange;
+use common::credentials::references::is_secret_variable;
 use common::digest::Digest;
 use common::id::WorkspaceStub;
 use common::manifest::extensions::EXTENSIONS;
@@ -203,8 +204,11 @@ fn mask_secrets<'a>(mut plan: Vec<PlanItem>, settings: impl Iterator<Item = &'a 
     plan.truncate(PLAN_ITEMS_MAX);
 
     let secrets = settings
-        .filter(|setting| setting.is_secret)
-        .filter_map(|setting| Some(texts_to_mask(setting.name.as_str(), setting.value.as_ref()?.reveal())))
+        .filter_map(|setting| {
+            let name = setting.name.as_str();
+            let value = setting.value.as_ref()?.reveal();
+            (setting.is_secret || is_secret_variable(name, value)).then(|| texts_to_mask(name, value))
+        })
         .flatten()
         .take(SETTINGS_MAX);
     for secret in secrets {

@@ -1,10 +1,14 @@
 //! Masks an application's secrets in the paths of logged requests. Routers cannot, because they never get secrets.
+//!
+//! Also masks the secrets that are stored as plain values in the output of instances, which may have started before
+//! nodes recognized such secrets.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::future::ready;
 
 use common::api::logs::{LogEntry, LogLine};
+use common::credentials::references::is_secret_variable;
 use common::secret::{MASK, texts_to_mask};
 use common::url_path;
 use futures_util::StreamExt as _;
@@ -29,7 +33,7 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
         sealed.extend(version.workspace_secrets.iter());
     }
 
-    let mut texts: Vec<String> = Vec::new();
+    let mut texts = plain_secrets_of(application);
     for (name, secret) in sealed {
         match sealer.open(name.as_str(), &secret.0) {
             Ok(value) => texts.extend(texts_to_mask(name.as_str(), &value)),
@@ -44,13 +48,31 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
     texts
 }
 
-/// Masks the secrets in requests. Drops requests that matched only inside a secret, because repeated searches would
+/// The strings to mask for the secrets that are stored as plain values, longest first.
+pub(super) fn plain_secrets_of(application: &Application) -> Vec<String> {
+    let mut variables = BTreeSet::new();
+    for setting in application.versions.values().flat_map(|version| version.settings.iter()) {
+        if let Value::Plain(text) = setting.value {
+            variables.insert((setting.name.as_str(), text.as_str()));
+        }
+    }
+
+    let mut texts: Vec<String> = variables
+        .into_iter()
+        .filter(|(name, text)| is_secret_variable(name, text))
+        .flat_map(|(name, text)| texts_to_mask(name, text))
+        .collect();
+    texts.sort_by_key(|text| Reverse(text.len()));
+    texts
+}
+
+/// Masks the secrets in lines. Drops lines that matched only inside a secret, because repeated searches would
 /// otherwise reveal the secret letter by letter.
 pub(super) fn mask(entries: Entries, secrets: Vec<String>, pattern: Pattern) -> Entries {
     entries
         .filter_map(move |mut entry| {
             let is_wanted = match &mut entry {
-                LogEntry::Line(line) => !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes()),
+                LogEntry::Line(line) => !mask_line(line, &secrets) || pattern.matches(line.line.as_bytes()),
                 LogEntry::Warning { .. } => true,
             };
             ready(is_wanted.then_some(entry))
@@ -63,7 +85,7 @@ pub(super) fn mask_all(entries: Entries, secrets: Vec<String>) -> Entries {
     entries
         .map(move |mut entry| {
             if let LogEntry::Line(line) = &mut entry {
-                mask_request(line, &secrets);
+                mask_line(line, &secrets);
             }
             entry
         })
@@ -71,17 +93,21 @@ pub(super) fn mask_all(entries: Entries, secrets: Vec<String>) -> Entries {
 }
 
 /// Returns true if the line had a secret.
-fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
-    let Some(request) = &mut line.request else {
-        return false;
-    };
-
+fn mask_line(line: &mut LogLine, secrets: &[String]) -> bool {
     let hide = |path: &str| {
         secrets
             .iter()
             .filter(|secret| path.contains(secret.as_str()))
             .fold(path.to_owned(), |masked, secret| masked.replace(secret.as_str(), MASK))
     };
+    let Some(request) = &mut line.request else {
+        let has_secret = secrets.iter().any(|secret| line.line.contains(secret.as_str()));
+        if has_secret {
+            line.line = hide(&line.line);
+        }
+        return has_secret;
+    };
+
     let mut path = hide(&request.path);
     if let Some(decoded) = url_path::decode(&path).filter(|decoded| hide(decoded) != *decoded) {
         path = hide(&decoded);
@@ -143,6 +169,16 @@ mod tests {
         let entries: Vec<_> = search(paths, "hook").collect().await;
 
         assert_eq!(entries, ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request));
+    }
+
+    #[test]
+    fn secret_in_the_output_of_an_instance_is_masked() {
+        let mut line = LogLine { line: "the key is sesame".to_owned(), ..LogLine::default() };
+
+        let had_secret = mask_line(&mut line, &["sesame".to_owned()]);
+
+        assert!(had_secret);
+        assert_eq!(line.line, "the key is •••");
     }
 
     #[tokio::test]

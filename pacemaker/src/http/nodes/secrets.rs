@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::assignment::{Assignment, ServiceCredentials};
+use common::assignment::{AssignedBuild, Assignment, ServiceCredentials};
 use common::credentials::{self, SEALED, references};
 use common::secret::{Hidden, MASK, Secret, is_secret_name, texts_to_mask};
+use pacemaker_core::records::settings::Sealed;
 use serde_json::Value;
 
 use crate::auth::sealing::{OpenError, Sealer};
@@ -68,7 +69,25 @@ fn cron_keys(assignment: &mut Assignment) -> impl Iterator<Item = &mut Secret> {
     assignment.all_instances_mut().filter_map(|instance| instance.cron_key.as_mut())
 }
 
+/// Opens the secrets that were set like plain values, and passes them on as such, so that an `ARG` of a Dockerfile gets
+/// them. The node recognizes them too, and masks them in the output.
+fn open_build_arguments(build: &mut AssignedBuild, sealer: &Sealer) -> Result<(), OpenError> {
+    if build.run.is_some() || build.is_release_command {
+        return Ok(());
+    }
+
+    for (name, value) in &mut build.env {
+        if Sealed::is_recognized(value) && build.secrets.remove(name) {
+            *value = sealer.open(name, value)?;
+        }
+    }
+    Ok(())
+}
+
 fn open_secrets(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
+    for build in &mut assignment.builds {
+        open_build_arguments(build, sealer)?;
+    }
     for Environment { env, secrets, services } in environments(assignment) {
         sealer.open_all(env, secrets)?;
         sealer.open_services(services, env, secrets)?;
@@ -112,6 +131,8 @@ fn mask_secrets(assignment: &mut Assignment) {
                 MASK.clone_into(value);
             } else if let Some(filled) = credentials::fill(value, services) {
                 *value = filled;
+            } else if references::is_secret_variable(name, value) {
+                MASK.clone_into(value);
             }
         }
     }

@@ -199,7 +199,7 @@ fn check_document(definition: &Definition, document: &ApplicationDocument) -> Re
         return Err(invalid("`stopped` is either `all` or `background`"));
     }
     if let Some(name) =
-        document.variables.keys().find(|key| matches!(definition.variables.get(*key), Some(Value::Secret(_))))
+        document.variables.keys().find(|key| definition.variables.get(*key).is_some_and(Value::is_declared_secret))
     {
         return Err(invalid(format!("`{name}` is a secret: list it under `secrets`, or unset it first")));
     }

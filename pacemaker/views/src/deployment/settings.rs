@@ -6,12 +6,14 @@ use common::id::InstanceTypeName;
 use common::manifest::image_templates;
 use common::settings::{SETTINGS_MAX, VariableName};
 use common::suggestions::SETTINGS_KEY;
+use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::definition::write::settings_of;
 use pacemaker_core::lookups::previews;
 use pacemaker_core::records::settings::{Sealed, Value, setting_key};
 use pacemaker_core::workspaces::policy;
 
+use crate::definition::secrets::{NewValue, value_to_store};
 use crate::deployment::draft::Draft;
 use crate::releases::overrides;
 
@@ -24,7 +26,7 @@ pub struct NewSetting {
     pub name: VariableName,
     /// The value as a secret.
     pub sealed: Sealed,
-    /// The value, unless it is a secret.
+    /// The value, unless the request declares it a secret.
     pub plain: Option<String>,
 }
 
@@ -33,12 +35,9 @@ impl NewSetting {
         setting_key(self.instance_type.as_ref(), &self.name)
     }
 
-    /// The value to store. A secret stays a secret when it gets a new value.
-    fn value_after(&self, current: Option<&Value>) -> Value {
-        match (&self.plain, current) {
-            (Some(text), None | Some(Value::Plain(_))) => Value::Plain(text.clone()),
-            (None, _) | (_, Some(Value::Secret(_))) => Value::Secret(self.sealed.clone()),
-        }
+    fn value_after(&self, state: &State, current: Option<&Value>) -> Value {
+        let new = NewValue { name: self.name.as_str(), plain: self.plain.as_deref(), sealed: self.sealed.clone() };
+        value_to_store(state, new, current)
     }
 }
 
@@ -50,7 +49,7 @@ fn digest_of(value: &Value) -> Digest {
 pub(super) fn add_settings(draft: &mut Draft<'_>) -> Result<(), Rejection> {
     let options = &draft.request.options;
     for setting in &options.settings {
-        let value = setting.value_after(draft.wanted.variables.get(&setting.key()));
+        let value = setting.value_after(draft.state, draft.wanted.variables.get(&setting.key()));
         draft.wanted.variables.insert(setting.key(), value);
     }
 
@@ -58,7 +57,7 @@ pub(super) fn add_settings(draft: &mut Draft<'_>) -> Result<(), Rejection> {
     for import in &options.imports {
         let key = import.key();
         let current = draft.wanted.variables.get(&key);
-        let value = import.value_after(current);
+        let value = import.value_after(draft.state, current);
         if follows_file(draft, import, &value) {
             draft.imported.insert(key.clone(), Some(digest_of(&value)));
             draft.wanted.variables.insert(key, value);
@@ -91,7 +90,7 @@ pub(super) fn add_settings(draft: &mut Draft<'_>) -> Result<(), Rejection> {
 /// True if a setting already has the text of an import.
 fn has_text_of(draft: &Draft<'_>, import: &NewSetting, current: &Value) -> bool {
     match current {
-        Value::Secret(sealed) => *sealed == import.sealed,
+        Value::Secret(sealed) => sealed.has_value_of(&import.sealed),
         Value::Plain(text) => (draft.surroundings.open)(import.name.as_str(), &import.sealed).as_ref() == Some(text),
     }
 }

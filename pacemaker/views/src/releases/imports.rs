@@ -2,7 +2,7 @@
 //! sample key and the address of another database.
 
 use common::api::settings::SettingChange;
-use common::credentials::references::{has_reference, reveals_secret};
+use common::credentials::references::{has_reference, is_secret_variable, reveals_secret};
 use common::id::InstanceTypeName;
 use common::secret::Secret;
 use pacemaker_core::State;
@@ -22,14 +22,16 @@ pub fn replaces_protected_value(
 ) -> bool {
     let name = change.name.as_str();
     let new_text = change.value.as_ref().map(Secret::reveal);
-    let is_protected_text = |text: &str| new_text != Some(text) && (has_reference(text) || reveals_secret(name, text));
+    let is_protected_text = |text: &str| {
+        new_text != Some(text) && (has_reference(text) || reveals_secret(name, text) || is_secret_variable(name, text))
+    };
     let is_affected =
         |instance_type: &InstanceTypeName| change.instance_type.as_ref().is_none_or(|target| target == instance_type);
 
     let settings = settings_of_application(application);
     let for_type = change.instance_type.as_ref().and_then(|target| settings.types.get(target)?.get(&change.name));
     match for_type.or_else(|| settings.all.get(&change.name)) {
-        Some(Value::Secret(present)) => return present != sealed,
+        Some(Value::Secret(present)) => return !present.has_value_of(sealed),
         Some(Value::Plain(present)) => return is_protected_text(present),
         None => {}
     }
@@ -41,7 +43,7 @@ pub fn replaces_protected_value(
 
     let Some(version) = version else { return false };
     if let Some(present) = version.workspace_secrets.get(&change.name) {
-        return present != sealed;
+        return !present.has_value_of(sealed);
     }
 
     // A plain value of the manifest is only a default, which is meant to be overridden.

@@ -2,9 +2,8 @@
 
 use clap::Args;
 use common::api::settings::SettingChange;
-use common::credentials::references::{has_reference, reveals_secret};
 use common::id::{ApplicationName, VersionNumber};
-use common::secret::{Secret, is_secret_name};
+use common::secret::Secret;
 use common::settings::{VariableName, VariableNameError};
 
 use super::{Changes, SettingTarget, change};
@@ -13,7 +12,6 @@ use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult};
 use crate::system::random_text;
 use crate::terminal::session;
-use crate::terminal::suggestion::with_workspace;
 
 /// Arguments of `pm env set`.
 #[derive(Debug, Args)]
@@ -22,8 +20,8 @@ use crate::terminal::suggestion::with_workspace;
   pm env set shop DATABASE_PASSWORD         # asks for the value, or reads it from standard input
   pm env set shop SECRET_KEY --generate     # makes a random value
   pm env set shop 'PGHOST=${{services.db.hostname}}' 'ORIGIN=${{app.url}}'
-Other users of this machine can read what you write after `=`, and so can everybody who may see the application's
-settings. The current release restarts with the new settings, without losing a request.")]
+Other users of this machine can read what you write after `=`. The cluster keeps a value secret if its name or its
+text shows that it is one. The current release restarts with the new settings, without losing a request.")]
 pub(crate) struct SetArguments {
     /// The application; it need not be deployed yet.
     application: ApplicationName,
@@ -47,22 +45,6 @@ pub(crate) struct Assignment {
     pub(crate) name: VariableName,
     /// The text after the first equals sign; none if there is no equals sign.
     pub(crate) value: Option<String>,
-}
-
-impl Assignment {
-    /// True if the value is stored as a secret. That includes whatever `pm mcp` masks, or its next conversation would
-    /// show the value.
-    fn is_secret(&self, action: &str) -> CommandResult<bool> {
-        let name = &self.name;
-        let value = self.value.as_deref().unwrap_or_default();
-        let is_masked = session::is_mcp() && reveals_secret(name.as_str(), value);
-        if is_masked && has_reference(value) {
-            let reason = format!("`{name}` contains a secret, and secrets cannot have references");
-            let next = "write the value without references, or give the secret its own variable";
-            return Err(CommandError::usage(action, reason).next(next));
-        }
-        Ok(is_masked || self.value.is_none())
-    }
 }
 
 impl std::str::FromStr for Assignment {
@@ -109,17 +91,8 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     let mut changes = Vec::new();
     for setting in &arguments.settings {
         let name = &setting.name;
-        let is_secret = setting.is_secret(&action)?;
         let value = match &setting.value {
-            Some(value) if is_secret => Secret::new(value.clone()),
             Some(value) => {
-                if is_secret_name(name.as_str()) && !value.is_empty() && !has_reference(value) {
-                    connection.inform(&format!(
-                        "`{name}` looks like a secret, but everybody who may see the settings can read it; \
-                         to keep it secret, use `pm env set {} {name}`, which asks for the value",
-                        with_workspace(arguments.application.as_str(), &connection.workspace)
-                    ));
-                }
                 if session::has_lost_quotes(value) {
                     connection.inform(&format!(
                         "quotes or backslashes were removed from the value of `{name}`; \
@@ -136,7 +109,7 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
             name: name.clone(),
             instance_type: arguments.target.instance_type.clone(),
             value: Some(value),
-            is_secret,
+            is_secret: setting.value.is_none(),
         });
     }
 

@@ -95,6 +95,12 @@ impl SetArguments {
     pub(super) fn add_secrets(&self, before: &Workspace, change: &mut WorkspaceChange) -> CommandResult {
         let action = format!("change workspace `{}`", self.stub);
         for name in before.secrets.iter().chain(&self.secrets) {
+            let has_new_value = change.variables.get(name).is_some_and(Option::is_some);
+            if has_new_value && !self.secrets.contains(name) {
+                // The cluster seals the new value of a secret.
+                continue;
+            }
+
             let Some(value) = change.variables.remove(name) else {
                 continue;
             };

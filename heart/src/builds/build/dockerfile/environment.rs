@@ -60,7 +60,8 @@ impl DockerfileBuild<'_> {
             })
             .map(|(name, _)| name.clone())
             .collect();
-        let secrets = Secrets::extract_from(&mut variables, &hidden);
+        let mut secrets = Secrets::extract_from(&mut variables, &hidden);
+        secrets.mask_recognized(&self.assigned.env);
         (variables, secrets)
     }
 

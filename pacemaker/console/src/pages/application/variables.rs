@@ -12,7 +12,7 @@ use common::api::settings::{
 };
 use common::credentials::platform_variables;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
-use common::secret::{Secret, is_secret_name};
+use common::secret::Secret;
 use maud::{Markup, html};
 use node::dotenv;
 use serde::Deserialize;
@@ -208,7 +208,8 @@ impl Edits {
             name: setting.name.clone(),
             instance_type: setting.instance_type.clone(),
             value: (!is_removed).then(|| Secret::new(new_value)),
-            is_secret: setting.value.is_none(),
+            // The cluster knows that the new value of a secret is a secret too.
+            is_secret: false,
         })
     }
 
@@ -243,7 +244,7 @@ impl Edits {
                 return None;
             }
 
-            let is_secret = was_secret || self.0.contains_key(checkbox) || is_secret_name(name.as_str());
+            let is_secret = self.0.contains_key(checkbox);
             Some(SettingChange { name, instance_type, value: Some(Secret::new(value)), is_secret })
         });
         Ok(changes.collect())

@@ -127,7 +127,8 @@ fn has_outside_variable(state: &State, application: &Application, version: &Vers
     let setting = version.settings.iter().find(|setting| setting.name.as_str() == DATABASE_VARIABLE);
     match setting.map(|setting| setting.value) {
         Some(Value::Plain(url)) => is_server_url(url),
-        Some(Value::Secret(_)) => is_secret_outside,
+        // The cluster recognizes the address of a database as a secret by the password in it.
+        Some(secret @ Value::Secret(_)) => is_secret_outside || !secret.is_declared_secret(),
         None if version.workspace_secrets.keys().any(|name| name.as_str() == DATABASE_VARIABLE) => is_secret_outside,
         None => version.types().filter_map(|spec| spec.env.get(DATABASE_VARIABLE)).any(|url| is_server_url(url)),
     }

@@ -8,6 +8,7 @@ use pacemaker_core::definition::define::Operation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::definition::document::{self, Unmentioned};
+use pacemaker_views::definition::secrets::{NewValue, value_to_store};
 
 use super::generators::{SECRET, outside_service, sealed};
 use super::risks::risks;
@@ -25,6 +26,22 @@ fn literal_password_next_to_a_reference_is_exported_by_name_only() {
 
     assert!(document.variables.is_empty());
     assert!(document.secrets.contains("STORE"));
+}
+
+#[test]
+fn undeclared_secret_is_sealed_unless_that_would_change_the_application() {
+    let world = world_with(&manifest("", "", ""));
+    let store = |text: &str, current: Option<&Value>| {
+        value_to_store(&world.state, NewValue { name: "TOKEN", plain: Some(text), sealed: sealed(1) }, current)
+    };
+    let plain = |text: &str| Value::Plain(text.to_owned());
+    let recognized = Value::Secret(sealed(1).into_recognized());
+
+    assert_eq!(store("sesame", None), recognized);
+    assert_eq!(store("sesame", Some(&recognized)), recognized);
+    assert_eq!(store("sesame", Some(&Value::Secret(sealed(2)))), Value::Secret(sealed(1)));
+    assert_eq!(store("sesame", Some(&plain("sesame"))), plain("sesame"));
+    assert_eq!(store("${{app.url}}", Some(&recognized)), plain("${{app.url}}"));
 }
 
 #[test]

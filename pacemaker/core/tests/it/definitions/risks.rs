@@ -142,6 +142,20 @@ fn rollback_to_other_code_keeps_a_replaced_secret() {
 }
 
 #[test]
+fn rollback_keeps_a_replaced_secret_that_is_stored_as_a_plain_value() {
+    let mut world = world_with(&manifest("", "", ""));
+    for text in ["leaked", "fresh"] {
+        deploy(&mut world, DEFAULT, &manifest("", "", ""));
+        run(&mut world, |_| Ok(requests::env(DEFAULT, "TOKEN", Some(Value::Plain(text.to_owned())))));
+    }
+    let target = VersionTarget::new(application(&world, DEFAULT).id, VersionNumber(3));
+
+    run(&mut world, |_| Ok(Command::PromoteVersion(PromoteVersion(target))));
+
+    assert_eq!(definition(&world, DEFAULT).variables["TOKEN"], Value::Plain("fresh".to_owned()));
+}
+
+#[test]
 fn setting_a_secret_to_its_earlier_value_needs_no_consent() {
     let mut world = world_with_replaced_secret();
 
