@@ -22,7 +22,8 @@ groups:
         annotations:
           summary: >-
             The token of this job was revoked, has expired or lacks a role for the cluster, so its series no longer name
-            applications. Create another with `pm user token create NAME --role viewer`, and put it into `credentials_file`.
+            applications. Create another with `pm user token create NAME --role viewer --whole-cluster`,
+            and put it into `credentials_file`.
           manual: docs/operations/monitoring.md#metrics-and-alerts
 
       - alert: PaasmakerNodeDown

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod credentials;
 pub(crate) mod follow;
+pub(crate) mod format_7;
 pub(crate) mod last_output;
 pub(crate) mod new_application;
 pub(crate) mod queue;

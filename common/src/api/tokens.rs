@@ -50,6 +50,10 @@ pub struct CreateToken {
     pub other_workspaces: Vec<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
+    /// True for a token that covers the whole cluster. A request needs this, `workspace` or `application`, unless it
+    /// comes with the certificate of a pacemaker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_cluster: bool,
     /// How long the token is valid, in milliseconds; until it is revoked if omitted.
     pub ttl: Option<Span>,
 }

@@ -64,7 +64,7 @@ pub struct InviteUser {
 /// The longest validity of an invitation: 30 days.
 pub const INVITATION_TTL_MAX: Span = Span::seconds(30 * 24 * 3600);
 
-/// A role, and what it applies to.
+/// A role, and what it applies to. The scope can be omitted as in a request to assign a role.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -76,9 +76,15 @@ pub struct GrantedRole {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
+    /// True for a role that covers the whole cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_cluster: bool,
 }
 
 /// A request to assign or remove a role.
+///
+/// Without a scope, it changes the only role of the user or group, which keeps its scope. A first role needs a scope,
+/// except for `admin`, which then covers the whole cluster.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -93,6 +99,9 @@ pub struct SetRole {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
+    /// True for a role that covers the whole cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_cluster: bool,
 }
 
 /// How to treat the tokens of the user to remove.

@@ -47,6 +47,7 @@ features! {
         KeptSecrets: "rollbacks that keep replaced secrets, or wait for consent",
         ConfirmedFetches: "consent to the warnings of a deployment from a repository",
         FoundFilesInBackups: "keeping found files before a nightly or a final backup",
+        ExplicitScopes: "tokens and roles that cover the whole cluster only on request",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",

@@ -113,7 +113,7 @@ async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     servers.network.cut_power(&[1])?;
     servers.run("until pm node list | grep down; do sleep 0.2; done").await?;
     let login = servers
-        .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'")
+        .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer --whole-cluster | grep 'pm login'")
         .await?;
     ensure!(!login.contains(&servers.port(1, 4250).to_string()), "{login}");
 
@@ -318,7 +318,7 @@ mod gate {
         ensure!(servers.run(show_state).await? == before);
         ensure_contains(&servers.run("ssh one 'pm up --minimal && pm status'").await?, &["hello"])?;
 
-        servers.run("pm user invite laura --role viewer; pm user key add key.pub --user laura").await?;
+        servers.run("pm user invite laura --role viewer --whole-cluster; pm user key add key.pub --user laura").await?;
         ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
 
         let load = Load::start(servers.port(1, 80), &generated_host, 2);

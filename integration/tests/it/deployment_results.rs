@@ -15,7 +15,7 @@ async fn viewer_gets_no_command(dev: &DevProcess, deploy: &[&str]) -> Result<()>
     dev.pm(deploy).await?.success()?;
     dev.pm(&["set", "shop", &serve("swordfish")]).await?.success()?;
 
-    let created: Value = pm_line(dev, "token create eye --role viewer --format json").await?.json()?;
+    let created: Value = pm_line(dev, "token create eye --role viewer --whole-cluster --format json").await?.json()?;
     let viewer = Client::new(&[dev.api()?.to_owned()], created["token"].as_str().context("it has a token")?)?;
     let stories = async |client: &Client| {
         let mut text = String::new();

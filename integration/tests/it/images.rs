@@ -247,7 +247,8 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
     git(&project, &["init", "--quiet", "--initial-branch", "main"]).await?;
     commit(&project, "Start").await?;
 
-    let token: serde_json::Value = serde_json::from_str(&pm(&dev, "token create ci --format json").await?)?;
+    let token: serde_json::Value =
+        serde_json::from_str(&pm(&dev, "token create ci --whole-cluster --format json").await?)?;
     let token = token["token"].as_str().context("it has a token")?;
     let api = dev.api()?.trim_start_matches("http://");
 

@@ -136,8 +136,11 @@ mod gate {
         let url = dev.api()?;
         let homes = [tempfile::tempdir()?, tempfile::tempdir()?];
         let [laptop, desk] = [homes[0].path(), homes[1].path()];
-        let invited: Value =
-            dev.pm(&["user", "invite", "ada", "--role", "viewer", "--format", "json"]).await?.success()?.json()?;
+        let invited: Value = dev
+            .pm(&["user", "invite", "ada", "--role", "viewer", "--whole-cluster", "--format", "json"])
+            .await?
+            .success()?
+            .json()?;
         let invitation = invited["invitation"].as_str().context("it is told")?;
 
         let short = format!("{invitation}\nshort\n");

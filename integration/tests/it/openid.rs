@@ -121,7 +121,7 @@ mod gate {
         let console = format!("http://paasmaker.localhost:{port}");
         let (_provider, issuer) = start_provider(&modules, &console).await?;
         dev.pm(&["user", "provider", &issuer]).await?.success()?;
-        dev.pm(&["user", "role", "group:developers", "developer"]).await?.success()?;
+        dev.pm(&["user", "role", "group:developers", "developer", "--whole-cluster"]).await?.success()?;
         let show_user = |user: &str| {
             let home = dev.directory().join(user);
             async move { PmOutput::of(&home, &["user", "show"]).await?.success() }
@@ -146,7 +146,7 @@ mod gate {
         // He is in no group that has a role, until he is invited.
         let (logged_in, output) = with_device(&dev, "omar").await?;
         assert!(!logged_in && output.contains("has no role here"), "{output}");
-        dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"]).await?.success()?;
+        dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer", "--whole-cluster"]).await?.success()?;
         let (logged_in, output) = with_device(&dev, "omar").await?;
         assert!(logged_in, "{output}");
         assert!(show_user("omar").await?.stdout.contains("viewer of everything"));

@@ -45,7 +45,8 @@ async fn attempt(dev: &DevProcess, line: &str) -> Result<PmOutput> {
 
 /// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
 pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
-    let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
+    let token =
+        json!({ "name": "agent", "role": "admin", "whole_cluster": true, "hash": Digest::of(TOKEN.as_bytes()) });
     dev.client()?.change(&common::api::tokens::CREATE, (), &serde_json::from_value(token)?, None).await?;
     invite(&dev.client()?).await?;
 

@@ -35,7 +35,7 @@ const VERBS: &[&str] = &[
     "notify list",
     "user show",
     "user key list",
-    "token create ci",
+    "token create ci --whole-cluster",
     "audit",
     "workspace list",
     "cluster hostname",
@@ -164,7 +164,7 @@ async fn invitation_link_signs_the_user_in() -> Result<()> {
 
     for (pm, name) in [("pm", "grace"), ("ssh ada", "omar")] {
         let accept = format!(
-            r#"link=$({pm} user invite {name} --role viewer | grep -o 'http://paasmaker.*#.*')
+            r#"link=$({pm} user invite {name} --role viewer --whole-cluster | grep -o 'http://paasmaker.*#.*')
             curl -fsSL --noproxy '*' -c {name}.jar -H 'Sec-Fetch-Site: same-origin' "$link" \
                 -d "invitation=${{link#*#}}&password=four+green+words&again=four+green+words""#
         );

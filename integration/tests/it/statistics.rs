@@ -49,6 +49,7 @@ async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
         workspace: Some(WorkspaceStub::parse("other")?),
         other_workspaces: Vec::new(),
         application: None,
+        whole_cluster: false,
         ttl: None,
     };
     cluster.client()?.change(&CREATE, (), &token, None).await?;

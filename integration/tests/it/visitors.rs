@@ -121,7 +121,7 @@ async fn try_password(target: Target<'_>, from: u8, password: &str) -> Result<Re
 #[tokio::test]
 async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
     let dev = DevProcess::start_with(DevOptions { intervals: "login_delay=60000", ..DevOptions::default() }).await?;
-    let invite = ["user", "invite", "ada", "--role", "viewer", "--format", "json"];
+    let invite = ["user", "invite", "ada", "--role", "viewer", "--whole-cluster", "--format", "json"];
     let invited: Value = dev.pm(&invite).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
     let home = tempfile::tempdir()?;

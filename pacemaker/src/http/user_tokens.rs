@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
-use common::id::{ApplicationId, TokenId, WorkspaceId, WorkspaceStub};
+use common::id::{TokenId, WorkspaceId};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::user::UserName;
 use node::tls::wall_clock;
@@ -16,7 +17,7 @@ use pacemaker_core::records::users::{AccessToken, Scope};
 use pacemaker_core::users::rights::{self, ADMINISTRATOR};
 use pacemaker_views::users::tokens::{TokenList, access_token, access_tokens};
 
-use super::users::scope;
+use super::users::{RequestedScope, scope_required};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed_route};
@@ -75,7 +76,12 @@ fn view(state: &State, token: AccessToken) -> TokenView {
 
 async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResult<TokenView> {
     let request = call.body;
-    let scope = visible_scope(&api, &call.caller, request.workspace.as_ref(), request.application)?;
+    let requested = RequestedScope {
+        workspace: request.workspace.as_ref(),
+        application: request.application,
+        whole_cluster: request.whole_cluster,
+    };
+    let scope = visible_scope(&api, &call.caller, requested)?;
     let owner = authorize_token_creation(&api, &call.caller, request.role, scope)?;
     let other_workspaces = authorize_other_workspaces(&api, &call.caller, &request)?;
 
@@ -105,18 +111,22 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     }
 }
 
-/// The scope with these names. A scope that the caller may not see is refused as if it did not exist.
-fn visible_scope(
-    api: &Api,
-    caller: &Caller,
-    workspace: Option<&WorkspaceStub>,
-    application: Option<ApplicationId>,
-) -> ApiResult<Scope> {
+/// The scope of a new token. A scope that the caller may not see is refused as if it did not exist.
+fn visible_scope(api: &Api, caller: &Caller, requested: RequestedScope<'_>) -> ApiResult<Scope> {
     api.read(|state| {
-        let scope = scope(state, workspace, application)?;
+        let Some(scope) = requested.look_up(state)? else {
+            // Root on a pacemaker's machine creates a token to get back into the whole cluster.
+            let is_root = caller.user().is_none();
+            // Upgrade from format 7: until it is complete, `pm` asks for the whole cluster by naming no scope.
+            if is_root || !state.supports(Feature::ExplicitScopes) {
+                return Ok(Scope::Cluster);
+            }
+            return Err(scope_required("A token needs a scope."));
+        };
+
         let is_visible = scope == Scope::Cluster || caller.has_role(state, UserRole::Viewer, scope);
         if !is_visible {
-            return Err(unknown_scope(workspace, application));
+            return Err(unknown_scope(requested.workspace, requested.application));
         }
         Ok(scope)
     })
@@ -126,7 +136,8 @@ fn visible_scope(
 fn authorize_other_workspaces(api: &Api, caller: &Caller, request: &CreateToken) -> ApiResult<BTreeSet<WorkspaceId>> {
     let mut ids = BTreeSet::new();
     for stub in request.other_workspaces.iter().filter(|stub| request.workspace.as_ref() != Some(*stub)) {
-        let scope = visible_scope(api, caller, Some(stub), None)?;
+        let requested = RequestedScope { workspace: Some(stub), application: None, whole_cluster: false };
+        let scope = visible_scope(api, caller, requested)?;
         authorize_token_creation(api, caller, request.role, scope)?;
         if let Scope::Workspace(id) = scope {
             ids.insert(id);

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::users::{
-    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InviteUser, LIST, LoginKind, PROVIDER, ProviderView, REMOVE,
-    RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole, UserView, default_claim,
+    GROUPS, GrantedRole, GroupView, INVITATION_TTL_MAX, INVITE, InviteUser, LIST, LoginKind, PROVIDER, ProviderView,
+    REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole, UserView, default_claim,
 };
 use common::id::{ApplicationId, WorkspaceStub};
+use common::rights::UserRole;
 use common::user::UserName;
 use http::StatusCode;
 use node::openid::issuer_url;
@@ -17,6 +18,7 @@ use pacemaker_core::lookups::scopes::{scope_names, workspace_scope};
 use pacemaker_core::records::users::{Grant, Provider, Scope, User};
 use pacemaker_core::users::accounts::Grantee;
 use pacemaker_core::users::rights;
+use pacemaker_views::users::roles::implied_scope;
 use pacemaker_views::users::tokens::access_tokens;
 
 use crate::http::Api;
@@ -82,23 +84,54 @@ pub(crate) fn roles(state: &State, grants: &[Grant]) -> Vec<RoleView> {
     grants.iter().map(view).collect()
 }
 
-/// The scope of a role or a token.
-pub(crate) fn scope(
-    state: &State,
-    workspace: Option<&WorkspaceStub>,
-    application: Option<ApplicationId>,
-) -> ApiResult<Scope> {
-    let scope = match (workspace, application) {
-        (None, None) => Some(Scope::Cluster),
-        (Some(stub), None) => workspace_scope(state, stub),
-        (None, Some(id)) => state.applications().contains_key(&id).then_some(Scope::Application(id)),
-        (Some(_), Some(_)) => {
-            return Err(invalid(
-                "Give either a workspace or an application: each application belongs to a workspace anyway.",
-            ));
+/// The members of a request that say what a role or a token covers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestedScope<'a> {
+    pub(super) workspace: Option<&'a WorkspaceStub>,
+    pub(super) application: Option<ApplicationId>,
+    pub(super) whole_cluster: bool,
+}
+
+impl<'a> RequestedScope<'a> {
+    pub(super) fn of_invitation(role: &'a GrantedRole) -> Self {
+        Self { workspace: role.workspace.as_ref(), application: role.application, whole_cluster: role.whole_cluster }
+    }
+
+    pub(super) fn of_role_change(request: &'a SetRole) -> Self {
+        Self {
+            workspace: request.workspace.as_ref(),
+            application: request.application,
+            whole_cluster: request.whole_cluster,
         }
-    };
-    scope.ok_or_else(|| unknown_scope(workspace, application))
+    }
+
+    /// The scope that the request names; none if it names no scope.
+    pub(super) fn look_up(self, state: &State) -> ApiResult<Option<Scope>> {
+        let scope = match (self.workspace, self.application, self.whole_cluster) {
+            (None, None, false) => return Ok(None),
+            (None, None, true) => Some(Scope::Cluster),
+            (Some(stub), None, false) => workspace_scope(state, stub),
+            (None, Some(id), false) => state.applications().contains_key(&id).then_some(Scope::Application(id)),
+            _ => return Err(invalid("Give only one scope: an application, a workspace, or the whole cluster.")),
+        };
+        scope.map(Some).ok_or_else(|| unknown_scope(self.workspace, self.application))
+    }
+
+    /// The scope in which the request sets `role`, or removes the role.
+    pub(super) fn for_role(self, state: &State, grantee: &Grantee, role: Option<UserRole>) -> ApiResult<Scope> {
+        self.look_up(state)?.or_else(|| implied_scope(state, grantee, role)).ok_or_else(|| {
+            scope_required("The role needs a scope, because this user or group does not have exactly one role yet.")
+        })
+    }
+}
+
+/// The refusal of a role or a token without a scope.
+pub(super) fn scope_required(reason: &str) -> Failure {
+    let detail = format!(
+        "{reason} Choose an application (--app), a workspace (--in), or the whole cluster (--whole-cluster). In the \
+         API, these are `application`, `workspace` and `whole_cluster`."
+    );
+    Failure::unprocessable("scope_required", "The scope is missing.", detail)
 }
 
 pub(super) fn invalid(reason: impl Into<String>) -> Failure {
@@ -113,11 +146,16 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult
         return Err(invalid(reason));
     }
 
+    // A role whose scope is kept may have been given a moment ago, through another pacemaker.
+    api.catch_up().await;
     let grant = match &request.role {
-        Some(requested) => Some(Grant {
-            role: requested.role,
-            scope: api.read(|state| scope(state, requested.workspace.as_ref(), requested.application))?,
-        }),
+        Some(requested) => {
+            let grantee = Grantee::Person(request.name.clone());
+            let role = requested.role;
+            let scope =
+                api.read(|state| RequestedScope::of_invitation(requested).for_role(state, &grantee, Some(role)))?;
+            Some(Grant { role, scope })
+        }
         None => None,
     };
 
@@ -138,7 +176,7 @@ async fn remove(api: Arc<Api>, call: Call<UserName, RemovalQuery>) -> ApiResult<
 
 async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<()> {
     let request = call.body;
-    let grantee = match (request.person, request.group) {
+    let grantee = match (request.person.clone(), request.group.clone()) {
         (Some(user), None) => Grantee::Person(user),
         (None, Some(group)) => Grantee::Group(group),
         (Some(_), Some(_)) | (None, None) => {
@@ -146,7 +184,9 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
         }
     };
 
-    let scope = api.read(|state| scope(state, request.workspace.as_ref(), request.application))?;
+    // The role whose scope is kept may have been given a moment ago, through another pacemaker.
+    api.catch_up().await;
+    let scope = api.read(|state| RequestedScope::of_role_change(&request).for_role(state, &grantee, request.role))?;
     let command = Command::SetRole(command::SetRole { grantee, role: request.role, scope });
     api.submit(call.key.attach_to(command)).await
 }

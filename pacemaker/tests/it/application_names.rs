@@ -28,6 +28,7 @@ async fn add_neighbor(pacemaker: &Pacemaker) -> &'static str {
         workspace: Some("other".parse().unwrap()),
         other_workspaces: Vec::new(),
         application: None,
+        whole_cluster: false,
         ttl: None,
     };
     pacemaker.administrator().change(&CREATE, (), &token, None).await.unwrap();

@@ -190,6 +190,7 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
         workspace: Some("default".parse().unwrap()),
         other_workspaces: Vec::new(),
         application: None,
+        whole_cluster: false,
         ttl: None,
     };
     pacemaker.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap();

@@ -1,6 +1,7 @@
-//! Lookups for authorizing requests: scopes, `tokens` and `ssh_keys`. `changes` reads the audit log.
+//! Lookups for authorizing requests: scopes, `roles`, `tokens` and `ssh_keys`. `changes` reads the audit log.
 
 pub mod changes;
+pub mod roles;
 pub mod ssh_keys;
 pub mod tokens;
 

@@ -10,7 +10,7 @@ use common::rights::UserRole;
 use common::time::Timestamp;
 use serde::Serialize;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, format_7};
 use crate::error::{CommandError, CommandResult, code};
 use crate::system::random_text;
 use crate::terminal::output::{ago, table};
@@ -42,6 +42,7 @@ impl TokenVerb {
 /// Arguments of `pm user token create`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
+A token needs its scope: --app, --in or --whole-cluster. With --data-dir, the default is the whole cluster.
 `pm user invite --help` explains the roles. The token is printed only once, because the cluster keeps only its hash.
 People who have logged in can create tokens with their own rights at most; these end with their account.
 To use a token, pass it to `pm login URL --token-stdin`, or set PM_TOKEN.")]
@@ -57,6 +58,9 @@ pub(crate) struct CreateArguments {
     /// Only for this workspace, with all its present and future applications; repeat it for more.
     #[arg(long = "in", value_name = "WORKSPACE", value_delimiter = ',')]
     within: Vec<WorkspaceStub>,
+    /// For the whole cluster, with all its present and future workspaces.
+    #[arg(long, conflicts_with_all = ["app", "within"])]
+    whole_cluster: bool,
     /// The data directory of this machine's pacemaker, if no token is left that may create others.
     #[arg(
         long,
@@ -105,6 +109,10 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
     let application = connection.application_id(arguments.app.as_ref()).await?;
     let cluster = connection.login_arguments().await?;
     let token = format!("{PREFIX}{}", random_text()?);
+    // The cluster needs no scope from a pacemaker's certificate, with which `pm` cannot read the protocol version.
+    let whole_cluster = arguments.whole_cluster
+        && arguments.data_dir.is_none()
+        && format_7::knows_whole_cluster(connection, &action).await?;
     let request = CreateToken {
         name: arguments.name.clone(),
         hash: Digest::of(token.as_bytes()),
@@ -112,6 +120,7 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
         workspace: arguments.within.first().cloned(),
         other_workspaces: arguments.within.iter().skip(1).cloned().collect(),
         application,
+        whole_cluster,
         ttl: arguments.ttl.map(|time| time.0),
     };
     let view = connection.change(&CREATE, (), &request, &action).await?;

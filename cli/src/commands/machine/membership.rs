@@ -140,6 +140,8 @@ pub(super) async fn create_token(name: String, ttl: Option<Span>, global: &Globa
         workspace: None,
         other_workspaces: Vec::new(),
         application: None,
+        // With a pacemaker's certificate, no scope means the whole cluster.
+        whole_cluster: false,
         ttl,
     };
 

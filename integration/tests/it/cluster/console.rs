@@ -140,7 +140,7 @@ async fn miss_no_line(count: u64) -> Result<()> {
     cluster.pm(&["deploy", worker]).await?.success()?;
 
     let id = cluster.application("worker").await?.id;
-    let create = ["token", "create", "screen", "--role", "viewer", "--format", "json"];
+    let create = ["token", "create", "screen", "--role", "viewer", "--whole-cluster", "--format", "json"];
     let created = cluster.pm(&create).await?.success()?.stdout;
     let created: serde_json::Value = serde_json::from_str(&created)?;
     let token = created["token"].as_str().context("a token is made")?;

@@ -37,7 +37,7 @@ impl WorkTree {
         fs::create_dir_all(directory.join("site"))?;
         fs::write(directory.join("manifest.yml"), MANIFEST)?;
         git(&directory, &["init", "--quiet", "--initial-branch", "main"]).await?;
-        let created = admin.json(&["token", "create", "ci"]).await?;
+        let created = admin.json(&["token", "create", "ci", "--whole-cluster"]).await?;
         let token = text(&created["token"])?.to_owned();
         Ok(Self { directory, token })
     }

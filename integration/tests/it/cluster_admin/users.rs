@@ -123,7 +123,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
 
     let refused = admin.pm_by(&laura, &["user", "list"]).await?.failure()?.stderr;
     assert!(refused.contains("the role `admin`"), "{refused}");
-    for extra in [&["--role", "operator"][..], &["--in", "default"]] {
+    for extra in [&["--role", "operator", "--whole-cluster"][..], &["--in", "default"]] {
         let create = [&["token", "create", "more"], extra].concat();
         admin.pm_by(&laura, &create).await?.failure()?;
     }

@@ -179,7 +179,7 @@ lines_restore_the_cluster() {
 protection_continues() {
     if pm token list | grep pm-restore; then false; fi
     needs_approval pm delete files --yes
-    token=$(pm token create pm-restore-imitation --role admin --ttl 1h)
+    token=$(pm token create pm-restore-imitation --role admin --whole-cluster --ttl 1h)
     PM_TOKEN=$token needs_approval pm delete files --yes
     pm protect files | grep 'pm-restore-imitation wants'
 }

@@ -164,7 +164,7 @@ notifications() {
 }
 
 accounts() {
-    pm user invite ada --role viewer
+    pm user invite ada --role viewer --whole-cluster
     pm user list | has ada
     pm user role ada developer
     pm user show ada | has developer
@@ -175,7 +175,7 @@ accounts() {
     pm user groups
     pm user provider
     pm user remove ada --yes
-    pm user token create robot
+    pm user token create robot --whole-cluster
     pm user token list | has robot
     pm user token revoke robot
     pm user audit | has robot
@@ -235,7 +235,7 @@ machines() {
 }
 
 leave() {
-    pm user token create laptop --role admin >token 2>advice
+    pm user token create laptop --role admin --whole-cluster >token 2>advice
     pm user logout
     # shellcheck disable=SC2091 # runs the advised command
     $(grep -o 'pm login .*' advice) <token

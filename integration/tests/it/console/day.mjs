@@ -142,6 +142,7 @@ await tell(modules, pictures, async (open) => {
   await press(colleague, "Change password");
   await colleague.getByText("Your password was changed").waitFor();
   await colleague.getByLabel("Token name").fill("dashboard");
+  await colleague.locator("select[name=place]").selectOption({ label: "Only shop in default" });
   await press(colleague, "Create token");
   assert.match(await colleague.locator("[data-copy]").textContent(), /^pm_/);
   await colleague.goto(`${base}/people`);

@@ -208,6 +208,7 @@ await tell(modules, pictures, async (open) => {
   await follow(page, "Users");
   await page.getByLabel("Name").fill("omar");
   await page.locator("select[name=role]").selectOption("viewer");
+  await page.locator("select[name=place]").selectOption({ label: "Whole cluster" });
   await press(page, "Invite");
   const viewer = await open();
   await accept(viewer, await page.locator("[data-copy]").textContent(), PASSWORD);

@@ -36,7 +36,7 @@ async fn end_blocking_session(dev: &DevProcess, explanation: &str) -> Result<Str
 }
 
 async fn explain_to_viewer(dev: &DevProcess) -> Result<String> {
-    let invite = ["user", "invite", "ada", "--role=viewer", "--format=json"];
+    let invite = ["user", "invite", "ada", "--role=viewer", "--whole-cluster", "--format=json"];
     let invited: Value = dev.pm(&invite).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
 

@@ -116,7 +116,7 @@ async fn git_push_stops_with_both_commands_and_succeeds_once_the_file_is_kept() 
     git(project, &["init", "--quiet", "--initial-branch", "main"]).await?;
     commit(project, "Open the shop").await?;
 
-    let created = pm_line(&dev, "token create ci --format json").await?.stdout;
+    let created = pm_line(&dev, "token create ci --whole-cluster --format json").await?.stdout;
     let created: serde_json::Value = serde_json::from_str(&created)?;
     let token = created["token"].as_str().context("it has a token")?;
     let url = format!("http://ci:{token}@{}/git/default/shop.git", dev.api()?.trim_start_matches("http://"));

@@ -20,7 +20,7 @@ async fn each_command_that_waits_succeeds_after_one_approval() -> Result<()> {
         "service backup shop db --every 1d --keep 1",
         "service backup shop db --every off",
         "service detach shop extra --yes",
-        "user role laura viewer",
+        "user role laura viewer --whole-cluster",
         "protect --approver laura",
         "cluster hostname apps.example.test",
         "cluster hostname --forget localhost",

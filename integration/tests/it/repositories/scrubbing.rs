@@ -84,7 +84,8 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
     assert_eq!(dev.get(PREVIEW, "/").await?.status, 404);
 
     pm_line(&dev, "repository previews shop --no-data").await?;
-    let created: Value = pm_line(&dev, "token create ci --role developer --format json").await?.json()?;
+    let created: Value =
+        pm_line(&dev, "token create ci --whole-cluster --role developer --format json").await?.json()?;
     let attempt = Command::new(pm_program()?)
         .args(["repository", "previews", "shop", "--scrub", "true"])
         .env("XDG_CONFIG_HOME", dev.config_home())

@@ -102,7 +102,8 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
             label { "Role" select name="role" {
                 @for role in UserRole::ALL.into_iter().filter(|role| *role <= highest_role) { option { (role) } }
             } }
-            label { "Scope" select name="place" {
+            label { "Scope" select name="place" required {
+                option value="" selected disabled { "Choose" }
                 @for place in &places { option value=(place.value) { (place.label) } }
             } }
             label { "Expires" select name="days" {
@@ -298,7 +299,7 @@ impl TokenForm {
 }
 
 async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<FormResponse> {
-    let Scope { workspace, application } = scope(&form.place)?;
+    let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
     let random = session::new_secret().map_err(|error| random_error(&error))?;
     let token = format!("{TOKEN_PREFIX}{}", random.reveal());
 
@@ -309,6 +310,7 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
         workspace,
         other_workspaces: form.other_workspaces()?,
         application,
+        whole_cluster,
         ttl: (form.days > 0).then(|| Span::seconds(u64::from(form.days) * 24 * 3600)),
     };
     visitor.change(&CREATE, (), &request).await?;

@@ -26,6 +26,8 @@ use crate::{Console, session};
 
 /// How long an invitation is valid. The page that shows its link says so too.
 const INVITATION_VALID_FOR: Span = Span::seconds(7 * 24 * 3600);
+/// The value of the field "Scope" for the whole cluster.
+const WHOLE_CLUSTER: &str = "cluster";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -98,6 +100,7 @@ fn invitation_form(places: &[ScopeChoice]) -> Markup {
                 option value="none" { "None: remove the role" }
             } }
             label { "Scope" select name="place" {
+                option value="" { "Choose, or keep the current scope" }
                 @for place in places { option value=(place.value) { (place.label) } }
             } }
             div .actions {
@@ -123,7 +126,7 @@ pub(super) struct ScopeChoice {
 pub(super) fn scopes(rights: &Rights, workspaces: &[Workspace], applications: &[ApplicationView]) -> Vec<ScopeChoice> {
     let mut scopes = Vec::new();
     if rights.everywhere(UserRole::Viewer) {
-        scopes.push(ScopeChoice { value: String::new(), label: "Whole cluster".to_owned() });
+        scopes.push(ScopeChoice { value: WHOLE_CLUSTER.to_owned(), label: "Whole cluster".to_owned() });
     }
 
     for workspace in workspaces {
@@ -214,28 +217,31 @@ impl RoleForm {
     }
 }
 
-/// A workspace or an application; neither for the whole cluster.
+/// The choice in the field "Scope". Nothing is set if the visitor has not chosen.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Scope {
     pub(super) workspace: Option<WorkspaceStub>,
     pub(super) application: Option<ApplicationId>,
+    pub(super) whole_cluster: bool,
 }
 
 /// Parses a value from [`scopes`].
 pub(super) fn scope(value: &str) -> PageResult<Scope> {
     let invalid = || Refusal::invalid("This scope does not exist.", "Choose one from the list.");
     match value.split_once(':') {
-        None if value.is_empty() => Ok(Scope { workspace: None, application: None }),
+        None if value.is_empty() => Ok(Scope::default()),
+        None if value == WHOLE_CLUSTER => Ok(Scope { whole_cluster: true, ..Scope::default() }),
         Some(("w", stub)) => {
-            Ok(Scope { workspace: Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), application: None })
+            Ok(Scope { workspace: Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), ..Scope::default() })
         }
-        Some(("a", id)) => Ok(Scope { workspace: None, application: Some(id.parse().map_err(|_| invalid())?) }),
+        Some(("a", id)) => Ok(Scope { application: Some(id.parse().map_err(|_| invalid())?), ..Scope::default() }),
         Some(_) | None => Err(invalid()),
     }
 }
 
 async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
     let name = form.user()?;
-    let Scope { workspace, application } = scope(&form.place)?;
+    let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
     let role = form.role()?.ok_or_else(|| {
         Refusal::invalid(
             "An invitation needs a role.",
@@ -243,7 +249,7 @@ async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResp
         )
     })?;
 
-    let role = GrantedRole { role, workspace, application };
+    let role = GrantedRole { role, workspace, application, whole_cluster };
     create_password_link(&visitor, name, Some(role)).await
 }
 
@@ -280,8 +286,9 @@ async fn create_password_link(
 }
 
 async fn set_role(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
-    let Scope { workspace, application } = scope(&form.place)?;
-    let request = SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application };
+    let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
+    let request =
+        SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application, whole_cluster };
     visitor.change(&SET_ROLE, (), &request).await?;
     redirect("/people")
 }
@@ -295,4 +302,16 @@ async fn remove(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormResp
     let query = RemovalQuery::default();
     visitor.remove(&REMOVE, form.name, &query).await?;
     redirect("/people")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// C9
+    #[test]
+    fn untouched_scope_is_not_the_whole_cluster() {
+        assert_eq!(scope("").ok(), Some(Scope::default()));
+        assert_eq!(scope(WHOLE_CLUSTER).ok(), Some(Scope { whole_cluster: true, ..Scope::default() }));
+    }
 }

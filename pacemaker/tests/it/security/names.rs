@@ -123,6 +123,7 @@ async fn create_workspace_token(client: &Client, name: &str, role: UserRole, wor
         workspace: Some(WorkspaceStub::parse(workspace).unwrap()),
         other_workspaces: Vec::new(),
         application: None,
+        whole_cluster: false,
         ttl: None,
     };
     client.change(&tokens::CREATE, (), &request, None).await.unwrap();

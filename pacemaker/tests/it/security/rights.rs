@@ -365,6 +365,7 @@ async fn make_token(cluster: &SecureCluster, name: &str, role: UserRole, workspa
         workspace: workspace.map(|stub| WorkspaceStub::parse(stub).unwrap()),
         other_workspaces: Vec::new(),
         application: None,
+        whole_cluster: workspace.is_none(),
         ttl: None,
     };
     cluster.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap();
@@ -541,4 +542,16 @@ async fn every_endpoint_admits_only_its_intended_callers() {
     }
 
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+}
+
+/// S23
+#[tokio::test]
+async fn token_without_a_scope_is_refused() {
+    let cluster = SecureCluster::start().await;
+    let request = serde_json::json!({ "name": "ci", "hash": Digest::of(b"ci"), "role": "developer" });
+    let request: CreateToken = serde_json::from_value(request).unwrap();
+
+    let error = cluster.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap_err();
+
+    assert_eq!(error.problem().unwrap().code, "scope_required");
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::role::ROLES_HELP;
 use crate::commands::console;
 use crate::commands::token::PREFIX;
-use crate::connection::Connection;
+use crate::connection::{Connection, format_7};
 use crate::error::CommandResult;
 use crate::system::random_text;
 use crate::terminal::output::until;
@@ -42,6 +42,9 @@ pub(crate) struct InviteArguments {
     /// Only for this workspace, with all its present and future applications.
     #[arg(long = "in", value_name = "WORKSPACE")]
     within: Option<WorkspaceStub>,
+    /// For the whole cluster, with all its present and future workspaces.
+    #[arg(long, conflicts_with_all = ["app", "within"])]
+    whole_cluster: bool,
     /// How long the invitation is valid, at most 30d.
     #[arg(long, value_name = "TIME", default_value = "7d")]
     ttl: Time,
@@ -60,19 +63,20 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
     let name = &arguments.name;
     let action = format!("invite `{name}`");
     let application = connection.application_id(arguments.app.as_ref()).await?;
-    let has_scope = application.is_some() || arguments.within.is_some();
+    let has_scope = application.is_some() || arguments.within.is_some() || arguments.whole_cluster;
     let role = match arguments.role {
         None if has_scope => Some(UserRole::Developer),
         given => given,
     };
 
+    let whole_cluster = arguments.whole_cluster && format_7::knows_whole_cluster(connection, &action).await?;
     let console_url = console_url(connection, &action).await?;
     let invitation = format!("{PREFIX}{}", random_text()?);
     let request = InviteUser {
         name: name.clone(),
         hash: Digest::of(invitation.as_bytes()),
         ttl: arguments.ttl.0,
-        role: role.map(|role| GrantedRole { role, workspace: arguments.within.clone(), application }),
+        role: role.map(|role| GrantedRole { role, workspace: arguments.within.clone(), application, whole_cluster }),
     };
     let user = connection.change(&INVITE, (), &request, &action).await?;
 
@@ -81,7 +85,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
     connection.print(&invited, |InviteOutput { invitation, link, person: user }| {
         let end = user.invited_until.map_or_else(String::new, until);
         let roles = if user.roles.is_empty() {
-            format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n")
+            format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE --app APP\n")
         } else {
             String::new()
         };
@@ -103,12 +107,13 @@ pub(crate) async fn first_administrator_link(
         return Ok(None);
     }
 
+    let whole_cluster = format_7::knows_whole_cluster(connection, action).await?;
     let invitation = format!("{PREFIX}{}", random_text()?);
     let request = InviteUser {
         name: FIRST_ADMINISTRATOR.parse().expect("the name is valid"),
         hash: Digest::of(invitation.as_bytes()),
         ttl: FIRST_INVITATION_TTL,
-        role: Some(GrantedRole { role: UserRole::Admin, workspace: None, application: None }),
+        role: Some(GrantedRole { role: UserRole::Admin, workspace: None, application: None, whole_cluster }),
     };
     connection.change(&INVITE, (), &request, action).await?;
     Ok(Some(link(console_url, &invitation)))

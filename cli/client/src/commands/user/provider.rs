@@ -12,7 +12,7 @@ use crate::error::CommandResult;
 Register the cluster at the provider as a public client without a secret, with the redirect URI
 http://127.0.0.1:4259/ and, for machines without a browser, the device flow. Then give roles to groups:
   pm user provider https://login.example.com/realms/company --client paasmaker
-  pm user role group:developers developer")]
+  pm user role group:developers developer --in test")]
 pub(crate) struct ProviderArguments {
     /// The issuer's URL, or `none` if people log in only with passwords.
     issuer: Option<String>,

@@ -6,7 +6,7 @@ use common::id::{ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
 use common::user::{UserName, UserNameError};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, format_7};
 use crate::error::CommandResult;
 
 /// The help text that lists the rights of each role.
@@ -16,6 +16,9 @@ Roles, each with the rights of those above it:
   developer  deploy, scale, restart, run crons, read secrets
   operator   delete applications, create workspaces, drain and remove machines
   admin      invite people, add machines
+
+A role needs its scope: --app, --in or --whole-cluster. Without one, the only role of a user or group is changed, and
+keeps its scope. As a first role, `admin` covers the whole cluster.
 
 Every role can create tokens with its own rights, or fewer.";
 
@@ -35,6 +38,9 @@ pub(crate) struct RoleArguments {
     /// Only for this workspace, with all its present and future applications.
     #[arg(long = "in", value_name = "WORKSPACE")]
     within: Option<WorkspaceStub>,
+    /// For the whole cluster, with all its present and future workspaces.
+    #[arg(long, conflicts_with_all = ["app", "within"])]
+    whole_cluster: bool,
 }
 
 /// A person or a group that has roles.
@@ -74,26 +80,28 @@ pub(super) async fn run(connection: &Connection, arguments: &RoleArguments) -> C
         RoleSubject::User(name) => (Some(name.clone()), None, name.to_string()),
         RoleSubject::Group(name) => (None, Some(name.clone()), format!("group:{name}")),
     };
+    let action = format!("change the role of `{name}`");
     let request = SetRole {
         person: user,
         group,
         role: arguments.role.0,
         workspace: arguments.within.clone(),
         application: connection.application_id(arguments.app.as_ref()).await?,
+        whole_cluster: arguments.whole_cluster && format_7::knows_whole_cluster(connection, &action).await?,
     };
 
-    let action = format!("change the role of `{name}`");
     connection.change(&SET_ROLE, (), &request, &action).await?;
 
     connection.print(&request, |request| {
         let scope = match (&arguments.app, &arguments.within) {
-            (Some(application), _) => format!("`{application}`"),
-            (None, Some(workspace)) => format!("workspace `{workspace}`"),
-            (None, None) => "the whole cluster".to_owned(),
+            (Some(application), _) => format!(" for `{application}`"),
+            (None, Some(workspace)) => format!(" for workspace `{workspace}`"),
+            (None, None) if arguments.whole_cluster => " for the whole cluster".to_owned(),
+            (None, None) => String::new(),
         };
         match request.role {
-            Some(role) => format!("`{name}` has the role `{role}` for {scope}."),
-            None => format!("`{name}` has no role of its own for {scope} now."),
+            Some(role) => format!("`{name}` has the role `{role}`{scope}."),
+            None => format!("`{name}` has no role of its own{scope} now."),
         }
     })
 }

@@ -101,7 +101,8 @@ async fn password_is_needed(shop: &Shop) -> Result<()> {
 
 /// Invites the user `tester`, and returns the cookie of its session at the console.
 async fn sign_in(shop: &Shop, client: &Client, port: u16) -> Result<String> {
-    let invited: Value = serde_json::from_str(&shop.pm("user invite tester --role viewer --format json").await?)?;
+    let invited: Value =
+        serde_json::from_str(&shop.pm("user invite tester --role viewer --whole-cluster --format json").await?)?;
     let invitation = invited["invitation"].as_str().context("there is an invitation")?;
     let form = client
         .post(format!("https://{}:{port}/invitation", shop.console()))

@@ -22,6 +22,7 @@ use pacemaker_core::users::accounts::Grantee;
 use pacemaker_core::users::sessions::{Claims, Proof};
 use pacemaker_core::users::{holder, rights};
 use pacemaker_views::users::changes;
+use pacemaker_views::users::roles::implied_scope;
 use pacemaker_views::users::tokens::access_tokens;
 use pacemaker_views::workspaces;
 
@@ -277,6 +278,30 @@ fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
     world.apply(&accept).unwrap();
     let without_code = log_in("ada", "four", password("new hash"), None);
     world.apply(&without_code).unwrap();
+}
+
+/// C9
+#[test]
+fn role_without_a_scope_keeps_the_only_scope_and_guesses_no_other() {
+    let mut world = World::new(1, 1);
+    let shop = Scope::Application(world.deploy_ok(&version_spec("shop", vec![instance_type("web", 1)])).application);
+    let blog = Scope::Application(world.deploy_ok(&version_spec("blog", vec![instance_type("web", 1)])).application);
+    for (user, scope) in [("ada", shop), ("omar", shop), ("omar", blog)] {
+        world.apply(&invite(user, Some(Grant { role: UserRole::Developer, scope }))).unwrap();
+    }
+
+    for (user, role, expected) in [
+        ("ada", Some(UserRole::Viewer), Some(shop)),
+        ("ada", Some(UserRole::Admin), Some(shop)),
+        ("ada", None, Some(shop)),
+        ("omar", Some(UserRole::Viewer), None),
+        ("omar", None, None),
+        ("new", Some(UserRole::Viewer), None),
+        ("new", Some(UserRole::Admin), Some(Scope::Cluster)),
+    ] {
+        let grantee = Grantee::Person(user.parse().unwrap());
+        assert_eq!(implied_scope(&world.state, &grantee, role), expected, "{user} as {role:?}");
+    }
 }
 
 #[test]

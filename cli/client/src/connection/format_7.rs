@@ -1,0 +1,14 @@
+//! Asks whether a cluster understands a member of a request that format 7 refuses.
+// Upgrade from format 7: the next release deletes this file.
+
+use common::api::cluster;
+use common::protocol::Feature;
+
+use super::Connection;
+use crate::error::CommandResult;
+
+/// True if roles and tokens can have `whole_cluster`. Before that, no scope means the whole cluster.
+pub(crate) async fn knows_whole_cluster(connection: &Connection, action: &str) -> CommandResult<bool> {
+    let view = connection.get(&cluster::PROTOCOL, (), action).await?;
+    Ok(view.adopted.is_some_and(|protocol| protocol.supports(Feature::ExplicitScopes)))
+}
