@@ -242,6 +242,10 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     approve(&dev.client()?, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
 
+    assert!(waits("user role laura viewer --in default").await?);
+    let request = dev.client()?.get(&REQUESTS, (), &NoQuery {}).await?.pop().context("a request waits")?;
+    assert_eq!(request.details[0], "result: viewer for the workspace default");
+
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);
 

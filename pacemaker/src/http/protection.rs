@@ -3,6 +3,7 @@
 //! [`Policy`](pacemaker_views::protection::policy::Policy) says how protection applies to each endpoint, and `guard`
 //! enforces that.
 
+mod details;
 pub(super) mod guard;
 mod points;
 mod request;

@@ -237,7 +237,7 @@ impl Guard {
                 self.api.propose(Command::UseApproval(repetition)).await?;
             }
             Some(NeededApproval { scope, reason }) => {
-                request.check_presentable()?;
+                self.api.read(|state| request.check_presentable(state))?;
                 let approval_request = ApprovalRequest {
                     view: self.view(request, caller, reason, needs.comparison.unwrap_or_default()),
                     fingerprint: repetition.fingerprint,
@@ -295,6 +295,10 @@ impl Guard {
         mut comparison: Vec<Difference>,
     ) -> ApprovalView {
         comparison.sort_by_key(|effect| !effect.needs_consent());
+        let mut details = self.api.read(|state| request.details(state));
+        if comparison.len() > EFFECTS_MAX {
+            details.push(format!("effects: only the first {EFFECTS_MAX} of {} are shown", comparison.len()));
+        }
         comparison.truncate(EFFECTS_MAX);
 
         let console = self.api.read(|state| addresses::console_url(state, self.api.routers)).unwrap_or_default();
@@ -303,7 +307,7 @@ impl Guard {
             by: caller.author().map(|author| author.name).unwrap_or_default(),
             action: self.action(request),
             reason,
-            details: request.details(),
+            details,
             comparison,
             ..ApprovalView::default()
         }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Request};
 use common::api::comparison::{Difference, comparison_id};
-use common::api::notifications::{ChannelScope, NewChannel};
+use common::api::log_drains;
+use common::api::notifications::{self, ChannelScope, NewChannel};
 use common::api::protection::Approvers;
 use common::api::runs::{RUN, RunRequest};
 use common::api::services::PlanRequest;
@@ -18,29 +19,26 @@ use common::user::UserName;
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts;
 use pacemaker_core::State;
-use pacemaker_core::lookups::scopes::workspace_scope;
+use pacemaker_core::lookups::scopes::{scope_names, workspace_scope};
 use pacemaker_core::protection::is_approver;
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::users::accounts::Grantee;
 use pacemaker_views::data::backups::nightly;
 use pacemaker_views::protection::policy::Subject;
 use pacemaker_views::protection::{self, changes};
-use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::details::{UrlPaths, body_details, detail};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 use crate::http::runs::first_frame;
+use crate::http::users::RequestedScope;
 
 /// The members of a body that differ each time the same command is run, and do not change what it does.
 const VOLATILE_MEMBERS: [&str; 3] = ["hash", "confirms", "terminal"];
-/// The members whose values approvers see, in addition to all switches. Other members may be secret.
-const SHOWN_MEMBERS: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point \
-     empty plugin runtime version addresses address hostname port allow remove open close exempt application";
-/// The longest value that is shown.
-const DETAIL_MAX_CHARACTERS: usize = 200;
-/// The most values that are shown.
-const DETAILS_MAX: usize = 50;
+/// The most values that are shown. A request with more cannot be approved.
+const DETAILS_MAX: usize = 200;
 
 /// The approval that a request has to wait for.
 #[derive(Debug)]
@@ -219,82 +217,55 @@ impl GuardedRequest {
         Digest::of(covered.to_string().as_bytes())
     }
 
-    /// The parameters of the path, the query, and the values of the body that are not secret.
-    pub(super) fn details(&self) -> Vec<String> {
-        let mut details: Vec<String> = self
-            .parameters
-            .iter()
-            .filter(|(name, _)| *name != "application")
-            .map(|(name, value)| detail(name, value))
-            .collect();
+    /// What approvers see: the scope of a role, the parameters of the path, the query and the body.
+    pub(super) fn details(&self, state: &State) -> Vec<String> {
+        let mut details = Vec::from_iter(self.role_detail(state));
+        let parameters = self.parameters.iter().filter(|(name, _)| *name != "application");
+        details.extend(parameters.map(|(name, value)| detail(name, value)));
+        details.extend(self.parts.uri.query().map(|query| detail("options", query)));
 
         let mut body: Value = self.body().unwrap_or_default();
-        // Only the program of a command is shown, because its arguments may be secrets.
-        let program = body.pointer_mut("/command/0").map(Value::take);
-        details.extend(program.as_ref().and_then(Value::as_str).map(|program| detail("program", program)));
-        details.extend(self.parts.uri.query().map(|query| detail("options", query)));
-        add_details("", &body, &mut details);
-
+        if let Some(members) = body.as_object_mut() {
+            members.retain(|name, _| !VOLATILE_MEMBERS.contains(&name.as_str()));
+        }
+        let has_secret_url = [log_drains::ADD.path, notifications::ADD.path].contains(&self.route);
+        details.extend(body_details(&body, if has_secret_url { UrlPaths::Secret } else { UrlPaths::Shown }));
         details
     }
 
-    /// Refuses a request if an approver would not see everything about it that matters.
-    pub(super) fn check_presentable(&self) -> ApiResult<()> {
+    /// The role that the request gives or removes, with the scope that it would have.
+    fn role_detail(&self, state: &State) -> Option<String> {
+        let (role, scope) = if self.route == users::INVITE.path {
+            let request: InviteUser = self.body()?;
+            let granted = request.role?;
+            let role = Some(granted.role);
+            (role, RequestedScope::of_invitation(&granted).for_role(state, &Grantee::Person(request.name), role))
+        } else if self.route == users::SET_ROLE.path {
+            let request: SetRole = self.body()?;
+            let grantee = Grantee::Person(request.person.clone()?);
+            (request.role, RequestedScope::of_role_change(&request).for_role(state, &grantee, request.role))
+        } else {
+            return None;
+        };
+
+        let scope = match scope.map(|scope| scope_names(state, scope)) {
+            Ok((Some(workspace), Some(application))) => format!("the application {workspace}/{application}"),
+            Ok((Some(workspace), None)) => format!("the workspace {workspace}"),
+            Ok((None, _)) => "the whole cluster".to_owned(),
+            Err(_) => "a scope that is missing or does not exist".to_owned(),
+        };
+        let role = role.map_or_else(|| "no role".to_owned(), |role| role.to_string());
+        Some(format!("result: {role} for {scope}"))
+    }
+
+    /// Refuses a request if an approver would not see all of it.
+    pub(super) fn check_presentable(&self, state: &State) -> ApiResult<()> {
         // Serde also reads a structure from an array, whose values have no names.
         let is_unnamed = self.body::<Value>().is_some_and(|body| body.is_array());
-        if is_unnamed || self.details().len() > DETAILS_MAX {
+        if is_unnamed || self.details(state).len() > DETAILS_MAX {
             let reason = format!("For an approval, the body must be an object with at most {DETAILS_MAX} values.");
             return Err(Failure::bad_request("body_invalid", reason));
         }
         Ok(())
-    }
-}
-
-fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
-    match value {
-        Value::Object(members) => {
-            for (name, value) in members {
-                add_details(name, value, details);
-            }
-        }
-        Value::Array(values) => {
-            for value in values {
-                add_details(name, value, details);
-            }
-        }
-        Value::Bool(is_on) => details.push(detail(name, &is_on.to_string())),
-        _ if value.is_null() || !SHOWN_MEMBERS.split_whitespace().any(|shown| shown == name) => {}
-        Value::String(text) => details.push(detail(name, text)),
-        other => details.push(detail(name, &other.to_string())),
-    }
-}
-
-/// Leaves out the login of a URL, and marks a value that is cut.
-fn detail(name: &str, value: &str) -> String {
-    let without_login = Url::parse(value).ok().and_then(|mut url| {
-        url.set_username("").ok()?;
-        url.set_password(None).ok()?;
-        Some(url)
-    });
-    let value = without_login.as_ref().map_or(value, Url::as_str);
-
-    let is_cut = value.chars().count() > DETAIL_MAX_CHARACTERS;
-    let mark = if is_cut { "… (cut)" } else { "" };
-    format!("{name:.DETAIL_MAX_CHARACTERS$}: {value:.DETAIL_MAX_CHARACTERS$}{mark}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn approvers_see_the_real_host_of_a_url_but_not_its_login() {
-        for (url, shown) in [
-            ("https://laura:secret@a.example/", "https://a.example/"),
-            ("https://a.example@b.example/", "https://b.example/"),
-            ("https://b.example/@a.example", "https://b.example/@a.example"),
-        ] {
-            assert_eq!(detail("issuer", url), format!("issuer: {shown}"));
-        }
     }
 }
