@@ -42,6 +42,8 @@ pub const SET_SECOND_FACTOR: Endpoint<(), NoQuery, Json<SecondFactorRequest>, ()
 pub const CODE_REQUIRED: &str = "code_required";
 /// The code of the problem for a code that is wrong or was already used.
 pub const CODE_REFUSED: &str = "code_refused";
+/// The code of the problem for a session whose user first has to set up the second factor that the cluster requires.
+pub const SECOND_FACTOR_REQUIRED: &str = "second_factor_required";
 /// The code of the problem for a wrong password of a user who is logged in.
 pub const PASSWORD_REFUSED: &str = "password_refused";
 
@@ -52,6 +54,9 @@ pub struct AccountView {
     pub has_password: bool,
     /// True if logins with the password need a code too.
     pub has_second_factor: bool,
+    /// True if the cluster requires a second factor, and this session can do nothing else until it is set up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_second_factor: bool,
     /// The number of recovery codes that have not been used.
     #[serde(default)]
     pub recovery_codes: usize,

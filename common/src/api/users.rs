@@ -42,6 +42,31 @@ pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> =
     Endpoint::get("/v1/provider", "look up the login provider", "Show the OpenID Connect provider for logins")
         .access(super::Access::Public);
 
+/// Show whether logins with a password need a second factor.
+pub const LOGIN_POLICY: Endpoint<(), NoQuery, (), Json<LoginPolicy>> = Endpoint::get(
+    "/v1/login-policy",
+    "read the login policy",
+    "Show whether logins with a password need a second factor",
+)
+.role(UserRole::Admin)
+.linearizable();
+
+/// Choose whether logins with a password need a second factor.
+pub const SET_LOGIN_POLICY: Endpoint<(), NoQuery, Json<LoginPolicy>, ()> = Endpoint::put(
+    "/v1/login-policy",
+    "change the login policy",
+    "Choose whether logins with a password need a second factor",
+);
+
+/// What the cluster requires of logins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginPolicy {
+    /// True if a user who logs in with a password, and has no second factor, can do nothing but set one up. Other
+    /// requests are refused with the code `second_factor_required`.
+    pub requires_second_factor: bool,
+}
+
 /// A request to invite a user.
 ///
 /// The client generates the invitation's secret, so the cluster never sees it. Whoever presents it may choose the

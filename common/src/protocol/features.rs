@@ -48,6 +48,7 @@ features! {
         ConfirmedFetches: "consent to the warnings of a deployment from a repository",
         FoundFilesInBackups: "keeping found files before a nightly or a final backup",
         ExplicitScopes: "tokens and roles that cover the whole cluster only on request",
+        RequiredSecondFactor: "requiring a second factor",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",

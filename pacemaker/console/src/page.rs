@@ -11,6 +11,7 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get};
 use common::api::Problem;
+use common::api::account::SECOND_FACTOR_REQUIRED;
 use common::rights::UserRole;
 use futures_util::future::BoxFuture;
 use http::header::HeaderMap;
@@ -291,6 +292,9 @@ pub(crate) fn refuse(refusal: &Refusal, rights: Option<&Rights>, path: &str, bac
         }
         let next = serde_urlencoded::to_string(query).unwrap_or_default();
         return Redirect::to(&format!("/sign-in?{next}")).into_response();
+    }
+    if refusal.0.code == SECOND_FACTOR_REQUIRED {
+        return Redirect::to("/account/second-factor").into_response();
     }
 
     explain(refusal, rights, back_url)

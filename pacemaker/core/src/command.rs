@@ -176,7 +176,7 @@ commands! {
         SetRole,
         SetProvider
     }
-    users::second_factor { SetSecondFactor }
+    users::second_factor { SetSecondFactor, RequireSecondFactor }
     users::sessions { LogIn, LogOut }
     users::ssh_keys { AddSshKey, RemoveSshKey }
     users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }

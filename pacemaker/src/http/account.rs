@@ -64,6 +64,7 @@ fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
         AccountView {
             has_password: user.is_some_and(|user| user.password.is_some()),
             has_second_factor: user.is_some_and(|user| user.second_factor.is_some()),
+            needs_second_factor: caller.user().is_some_and(|user| user.holder.lacks_second_factor),
             recovery_codes: user.and_then(|user| user.second_factor.as_ref()).map_or(0, |factor| factor.recovery.len()),
             sessions,
         }

@@ -225,6 +225,10 @@ impl Gate {
 
     /// Refuses a caller without the right to use this endpoint.
     async fn authorize(&self, caller: &Caller, path: &str) -> ApiResult<()> {
+        if let Caller::User(user) = caller {
+            user.check_second_factor(self.route)?;
+        }
+
         let is_allowed = match (self.access, caller) {
             (Access::Public, _)
             | (Access::Authenticated, Caller::Node(_) | Caller::AnyNode | Caller::User(_))

@@ -1,4 +1,4 @@
-//! The second factor: setting it up, removing it, and checking the code of a login.
+//! The second factor: setting it up, removing it, requiring it, and checking the code of a login.
 
 use std::sync::Arc;
 
@@ -6,12 +6,13 @@ use common::api::NoQuery;
 use common::api::account::{
     Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR, SecondFactorRequest,
 };
+use common::api::users::{LOGIN_POLICY, LoginPolicy, SET_LOGIN_POLICY};
 use common::digest::Digest;
 use common::secret::Secret;
 use common::user::UserName;
 use http::StatusCode;
 use node::tls::wall_clock;
-use pacemaker_core::command::{Command, SetSecondFactor};
+use pacemaker_core::command::{Command, RequireSecondFactor, SetSecondFactor};
 use pacemaker_core::records::users::SecondFactor;
 
 use crate::auth::totp::TotpKey;
@@ -31,7 +32,20 @@ const WRONG_CODE: &str =
     "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed_route(&SET_SECOND_FACTOR, set)]
+    vec![
+        typed_route(&SET_SECOND_FACTOR, set),
+        typed_route(&LOGIN_POLICY, policy),
+        typed_route(&SET_LOGIN_POLICY, set_policy),
+    ]
+}
+
+async fn policy(api: Arc<Api>, _: Call) -> ApiResult<LoginPolicy> {
+    Ok(LoginPolicy { requires_second_factor: api.read(|state| state.users().requires_second_factor) })
+}
+
+async fn set_policy(api: Arc<Api>, call: Call<(), NoQuery, LoginPolicy>) -> ApiResult<()> {
+    let command = Command::RequireSecondFactor(RequireSecondFactor { is_required: call.body.requires_second_factor });
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> ApiResult<()> {

@@ -4,6 +4,7 @@ pub(crate) mod invite;
 mod key;
 mod provider;
 mod role;
+mod second_factor;
 
 use clap::Subcommand;
 use common::api::notifications::{self, ChannelView};
@@ -51,6 +52,8 @@ pub(crate) enum UserVerb {
     },
     /// Choose the OpenID Connect provider at which people log in with the browser, or show it.
     Provider(provider::ProviderArguments),
+    /// Require two-factor authentication (2FA) for logins with a password, or show whether it is required.
+    SecondFactor(second_factor::SecondFactorArguments),
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResult {
@@ -73,6 +76,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResu
         UserVerb::Groups => list_groups(connection).await,
         UserVerb::Remove { name, keep_tokens, yes } => remove(connection, name, *keep_tokens, *yes).await,
         UserVerb::Provider(arguments) => provider::run(connection, arguments).await,
+        UserVerb::SecondFactor(arguments) => second_factor::run(connection, arguments).await,
     }
 }
 

@@ -174,6 +174,7 @@ accounts() {
     pm user key remove "$(pm user key list | awk '$2 == "ada" { print $1 }')"
     pm user groups
     pm user provider
+    pm user second-factor | has optional
     pm user remove ada --yes
     pm user token create robot --whole-cluster
     pm user token list | has robot

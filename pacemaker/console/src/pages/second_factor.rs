@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::NoQuery;
 use common::api::account::{
-    AccountView, Authenticator, CODE_REFUSED, PASSWORD_REFUSED, SET_SECOND_FACTOR, SecondFactorRequest,
+    AccountView, Authenticator, CODE_REFUSED, PASSWORD_REFUSED, SET_SECOND_FACTOR, SecondFactorRequest, VIEW,
 };
 use common::secret::Secret;
 use data_encoding::BASE32_NOPAD;
@@ -74,9 +74,11 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 /// The form for a key. The cluster stores the key only once a code has confirmed it.
 async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
     let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
+    let is_required = visitor.get(&VIEW, (), &NoQuery {}).await?.needs_second_factor;
 
     Ok(Page::new(Section::Outside, "Two-factor authentication").with_manual(ACCOUNT_MANUAL).fixed(html! {
         h1 { "Set up two-factor authentication" }
+        @if is_required { p .note { "This cluster requires two-factor authentication. Set it up to continue." } }
         p { "Scan this with an authenticator app, or " a href=(url) { "open the app on this device" } "." }
         (qr_code(&url))
         p { "Or enter the key: " code data-copy { (key) } }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::account::SECOND_FACTOR_REQUIRED;
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::users::{
-    GrantedRole, INVITE, InviteUser, LIST, LoginKind, REMOVE, RemovalQuery, RoleView, SET_ROLE, SetRole, UserView,
+    GrantedRole, INVITE, InviteUser, LIST, LOGIN_POLICY, LoginKind, LoginPolicy, REMOVE, RemovalQuery, RoleView,
+    SET_LOGIN_POLICY, SET_ROLE, SetRole, UserView,
 };
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
 use common::digest::Digest;
@@ -19,6 +21,7 @@ use serde::Deserialize;
 
 use super::entry::random_error;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::action;
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
 use crate::rights::Rights;
@@ -36,6 +39,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/people/link", form(new_link))
         .route("/people/role", form(set_role))
         .route("/people/remove", form(remove))
+        .route("/people/login-policy", form(set_login_policy))
 }
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
@@ -50,6 +54,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let page = Page::new(Section::Users, "Users");
     let users = match users {
         Ok(users) => users,
+        Err(refusal) if refusal.0.code == SECOND_FACTOR_REQUIRED => return Err(refusal),
         Err(refusal) if refusal.is_forbidden() || refusal.is_missing() => {
             return Ok(page.fixed(html! {
                 h1 { "Users" }
@@ -59,6 +64,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         Err(refusal) => return Err(refusal),
     };
     let places = scopes(&rights?, &workspaces?, &applications?);
+    let policy = visitor.get(&LOGIN_POLICY, (), &NoQuery {}).await?;
 
     let user_table = html! {
         @if users.is_empty() {
@@ -78,7 +84,38 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         }
     };
 
-    Ok(page.fixed(html! { div .head { h1 { "Users" } } }).live("people", user_table).fixed(invitation_form(&places)))
+    Ok(page
+        .fixed(html! { div .head { h1 { "Users" } } })
+        .live("people", user_table)
+        .fixed(invitation_form(&places))
+        .fixed(login_policy(policy)))
+}
+
+fn login_policy(policy: LoginPolicy) -> Markup {
+    let path = "/people/login-policy";
+    html! {
+        h2 { "Two-factor authentication" }
+        @if policy.requires_second_factor {
+            @let question = "Allow signing in with only a password?";
+            p { "It is required for everyone who signs in with a password." }
+            (action(path, "Make it optional", question, &[("requires_second_factor", "false")]))
+        } @else {
+            @let question = "Require two-factor authentication? Users without it must set it up before they continue.";
+            p { "Each user decides whether to use it." }
+            (action(path, "Require it", question, &[("requires_second_factor", "true")]))
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct LoginPolicyForm {
+    requires_second_factor: bool,
+}
+
+async fn set_login_policy(visitor: Visitor, (): (), form: LoginPolicyForm) -> PageResult<FormResponse> {
+    let policy = LoginPolicy { requires_second_factor: form.requires_second_factor };
+    visitor.change(&SET_LOGIN_POLICY, (), &policy).await?;
+    redirect("/people")
 }
 
 /// The form that invites a user or changes a role. `places` come from [`scopes`].

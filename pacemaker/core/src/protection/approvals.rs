@@ -14,6 +14,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::protection::ApprovalRequest;
 use crate::state::State;
 use crate::transition::Transition;
+use crate::users::second_factor;
 use crate::users::sessions::{LogIn, Proof};
 
 /// How long a request waits: long enough for a night.
@@ -95,6 +96,10 @@ impl LogCommand for DecideApproval {
         let (name, _) = login.authenticate(change.state, now)?;
         if !is_approver(change.state, &name) || matches!(login.proof, Proof::Invitation(_)) {
             return Err(RejectionCode::Invalid.with(format!("`{name}` is not an approver")));
+        }
+        if matches!(login.proof, Proof::Password(_)) && second_factor::is_missing(change.state, &name) {
+            return Err(RejectionCode::Invalid
+                .with(format!("this cluster requires two-factor authentication, which `{name}` has to set up first")));
         }
         if !open_requests(change.state, now).any(has_number) {
             return Err(stale("this request has expired, or was rejected or carried out"));

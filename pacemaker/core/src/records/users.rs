@@ -55,6 +55,9 @@ pub struct Users {
     pub groups: BTreeMap<String, Vec<Grant>>,
     /// The provider for logins in the browser.
     pub provider: Option<Provider>,
+    /// True if a login with a password has rights only once its user has a second factor.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_second_factor: bool,
     /// The SSH keys of users, by the SHA-256 of the token that their sessions get.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ssh_keys: BTreeMap<String, SshKey>,
@@ -161,6 +164,9 @@ pub struct Session {
     pub last_used: Option<Timestamp>,
     /// The address from which the user logged in.
     pub address: Option<IpAddr>,
+    /// True if the user logged in at the provider. Sessions from before format 8 do not record this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_provider: bool,
 }
 
 /// A public key with which a user runs `pm` over SSH.

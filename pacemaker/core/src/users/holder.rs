@@ -8,6 +8,7 @@ use crate::records::cluster::TokenRole;
 use crate::records::users::Grant;
 use crate::state::State;
 use crate::users::rights::{self, ADMINISTRATOR, Rights};
+use crate::users::second_factor;
 
 /// The holder of a valid secret, and what it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub struct Holder {
     pub user: Option<UserName>,
     /// True for a user, false for a program.
     pub is_login: bool,
+    /// True for a session that has no rights until its user has set up the second factor that the cluster requires.
+    pub lacks_second_factor: bool,
     /// What the holder may do.
     pub rights: Rights,
     /// When the secret expires, by the wall clock.
@@ -40,6 +43,7 @@ pub fn holder(state: &State, hash: &str) -> Option<Holder> {
             name: token.name.clone(),
             user: token.owner.clone(),
             is_login: false,
+            lacks_second_factor: false,
             rights: Rights { grants: token.grants(), within },
             expires: token.expires,
             last_used: token.last_used,
@@ -47,11 +51,16 @@ pub fn holder(state: &State, hash: &str) -> Option<Holder> {
     }
 
     if let Some(session) = state.people.sessions.get(hash) {
-        return Some(Holder {
+        let mut holder = Holder {
             expires: Some(session.expires),
             last_used: session.last_used,
             ..logged_in_user(state, &session.person, session.id)?
-        });
+        };
+        if !session.is_from_provider && second_factor::is_missing(state, &session.person) {
+            holder.lacks_second_factor = true;
+            holder.rights.grants.clear();
+        }
+        return Some(holder);
     }
 
     if let Some(key) = state.people.ssh_keys.get(hash) {
@@ -63,6 +72,7 @@ pub fn holder(state: &State, hash: &str) -> Option<Holder> {
         name: ADMINISTRATOR.to_owned(),
         user: None,
         is_login: false,
+        lacks_second_factor: false,
         rights: Rights::of(Grant::ALL),
         expires: None,
         last_used: None,
@@ -76,6 +86,7 @@ fn logged_in_user(state: &State, name: &UserName, login: TokenId) -> Option<Hold
         name: name.to_string(),
         user: Some(name.clone()),
         is_login: true,
+        lacks_second_factor: false,
         rights: Rights { grants: rights::grants_of(state, state.people.persons.get(name)?), within: None },
         expires: None,
         last_used: None,

@@ -2,6 +2,7 @@
 //! module makes sure that each code works once in the whole cluster.
 
 use common::id::TokenId;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,37 @@ impl LogCommand for SetSecondFactor {
         }
         Ok(Outcome::Done)
     }
+}
+
+/// Sets whether logins with a password need a second factor.
+///
+/// This locks nobody out: a user without a second factor can still log in, but only to set it up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequireSecondFactor {
+    /// False leaves the choice to each user.
+    pub is_required: bool,
+}
+
+impl LogCommand for RequireSecondFactor {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::RequiredSecondFactor)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let setting = if self.is_required { "required" } else { "optional" };
+        Some(AuditMessage::access(format!("made two-factor authentication {setting}")))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.people.requires_second_factor = self.is_required;
+        Ok(Outcome::Done)
+    }
+}
+
+/// True if the cluster requires a second factor, and this user has a password without one.
+pub(crate) fn is_missing(state: &State, name: &UserName) -> bool {
+    let Some(user) = state.people.persons.get(name) else { return false };
+    state.people.requires_second_factor && user.password.is_some() && user.second_factor.is_none()
 }
 
 /// Uses up the code of a login with the password, if the user has a second factor.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use common::digest::Digest;
 use common::id::TokenId;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
@@ -134,6 +135,7 @@ impl LogCommand for LogIn {
             expires: self.expires,
             last_used: Some(now),
             address: self.address,
+            is_from_provider: matches!(self.proof, Proof::Provider(_)) && state.supports(Feature::RequiredSecondFactor),
         };
         state.people.sessions.insert(hash.to_owned(), session);
         Ok(Outcome::Done)

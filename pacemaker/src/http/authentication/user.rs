@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 
+use common::api::{account, sessions};
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::text::join_or;
 use common::time::{Span, Timestamp};
+use http::StatusCode;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::lookups::scopes::describe_scope;
@@ -16,12 +18,15 @@ use pacemaker_core::records::users::{Author, Scope};
 use pacemaker_core::users::holder::{self, Holder};
 use parking_lot::Mutex;
 
-use crate::http::error::Failure;
+use crate::http::error::{ApiResult, Failure};
 
 /// How precisely the last use of a token is recorded.
 const RECORD_INTERVAL: Span = Span::seconds(3600);
 /// How many of the user's roles a refusal names.
 const ROLES_NAMED: usize = 3;
+/// What a session can use while it lacks a required second factor: enough to set that up, and to log out.
+const SETUP_ROUTES: [&str; 4] =
+    [account::VIEW.path, account::SET_SECOND_FACTOR.path, sessions::WHOAMI.path, sessions::LOG_OUT.path];
 
 /// The holder of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +53,21 @@ impl User {
 
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
         self.holder.expires.is_some_and(|expires| expires <= now)
+    }
+
+    /// Refuses a session that lacks a required second factor. Having no roles is not enough for that, because some
+    /// endpoints need none, such as the one that adds an SSH key.
+    pub(super) fn check_second_factor(&self, route: &'static str) -> ApiResult<()> {
+        if !self.holder.lacks_second_factor || SETUP_ROUTES.contains(&route) {
+            return Ok(());
+        }
+        Err(Failure::new(
+            StatusCode::FORBIDDEN,
+            account::SECOND_FACTOR_REQUIRED,
+            "Set up two-factor authentication first.",
+            "This cluster requires two-factor authentication. Sign in to the console with your password, and set it \
+             up there.",
+        ))
     }
 
     /// The author to record with a change.

@@ -275,6 +275,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", users::GROUPS.path, User(Admin)),
     ("get", users::PROVIDER.path, Everyone),
     ("put", users::SET_PROVIDER.path, User(Admin)),
+    ("get", users::LOGIN_POLICY.path, User(Admin)),
+    ("put", users::SET_LOGIN_POLICY.path, User(Admin)),
     ("post", sessions::LOG_IN.path, Everyone),
     ("get", sessions::WHOAMI.path, Known),
     ("delete", sessions::LOG_OUT.path, Known),

@@ -85,7 +85,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         standby [SET END_SESSION]
         tokens [CREATE REVOKE]
         upgrades [RESTART_SERVER]
-        users [LIST GROUPS]
+        users [LIST GROUPS LOGIN_POLICY]
         workspaces [CREATE LIMIT]
     }),
     (Policy::Writes, endpoints! {
@@ -138,7 +138,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         notifications [SET_MAIL_SERVER]
         offers [PUT REMOVE]
         runtimes [INSTALL]
-        users [SET_PROVIDER]
+        users [SET_PROVIDER SET_LOGIN_POLICY]
     }),
 ];
 

@@ -3,7 +3,9 @@
 use common::api::protection::ApprovalView;
 use common::digest::Digest;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{AskApproval, Command, DecideApproval, Outcome, Rejection, UseApproval};
+use pacemaker_core::command::{
+    AskApproval, Command, DecideApproval, Outcome, Rejection, RequireSecondFactor, UseApproval,
+};
 use pacemaker_core::protection::approvals;
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
@@ -75,6 +77,17 @@ fn correct_password_of_another_user_approves_nothing() {
     let refusal = approve(&mut world, "omar").unwrap_err();
 
     assert_eq!(refusal.message, "`omar` is not an approver");
+    assert!(!protection::is_approved(&world.state, &repetition(), world.now));
+}
+
+#[test]
+fn password_alone_approves_nothing_if_a_second_factor_is_required() {
+    let mut world = world_with_waiting_request(335);
+    world.apply(&Command::RequireSecondFactor(RequireSecondFactor { is_required: true })).unwrap();
+
+    let refusal = approve(&mut world, "laura").unwrap_err();
+
+    assert!(refusal.message.contains("two-factor authentication"), "{refusal:?}");
     assert!(!protection::is_approved(&world.state, &repetition(), world.now));
 }
 

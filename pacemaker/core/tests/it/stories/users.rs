@@ -12,7 +12,7 @@ use common::time::{Span, Timestamp};
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
     AddChannel, ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn,
-    RejectionCode, RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
+    RejectionCode, RemoveUser, RequireSecondFactor, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
 use pacemaker_core::lookups::scopes;
 use pacemaker_core::records::notifications::Subscription;
@@ -302,6 +302,29 @@ fn role_without_a_scope_keeps_the_only_scope_and_guesses_no_other() {
         let grantee = Grantee::Person(user.parse().unwrap());
         assert_eq!(implied_scope(&world.state, &grantee, role), expected, "{user} as {role:?}");
     }
+}
+
+#[test]
+fn session_has_no_rights_until_the_required_second_factor_is_set_up() {
+    let mut world = World::new(1, 1);
+    world.apply(&invite("ada", Some(Grant::ALL))).unwrap();
+    world.apply(&log_in("ada", "before", invited("ada"), Some("hash"))).unwrap();
+    let session =
+        |world: &World, secret: &str| holder::holder(&world.state, Digest::of(secret.as_bytes()).as_str()).unwrap();
+
+    world.apply(&Command::RequireSecondFactor(RequireSecondFactor { is_required: true })).unwrap();
+    world.apply(&log_in("ada", "after", password("hash"), None)).unwrap();
+    let restricted = [session(&world, "before"), session(&world, "after")];
+    let set_up = Command::SetSecondFactor(SetSecondFactor {
+        person: "ada".parse().unwrap(),
+        password: Secret::new("hash".to_owned()),
+        factor: Some(code("key", 10)),
+        session: restricted[1].token.unwrap(),
+    });
+    world.apply(&set_up).unwrap();
+
+    assert!(restricted.iter().all(|holder| holder.lacks_second_factor && holder.rights.grants.is_empty()));
+    assert_eq!(session(&world, "after").rights.grants, [Grant::ALL]);
 }
 
 #[test]
