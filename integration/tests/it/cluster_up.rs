@@ -113,7 +113,7 @@ async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     servers.network.cut_power(&[1])?;
     servers.run("until pm node list | grep down; do sleep 0.2; done").await?;
     let login = servers
-        .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer --whole-cluster | grep 'pm login'")
+        .run("grep answered .config/paasmaker/login.json; pm user invite laura --in default | grep 'pm login'")
         .await?;
     ensure!(!login.contains(&servers.port(1, 4250).to_string()), "{login}");
 
