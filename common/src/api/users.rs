@@ -42,6 +42,31 @@ pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> =
     Endpoint::get("/v1/provider", "look up the login provider", "Show the OpenID Connect provider for logins")
         .access(super::Access::Public);
 
+/// Show whether logins with a password need a second factor.
+pub const LOGIN_POLICY: Endpoint<(), NoQuery, (), Json<LoginPolicy>> = Endpoint::get(
+    "/v1/login-policy",
+    "read the login policy",
+    "Show whether logins with a password need a second factor",
+)
+.role(UserRole::Admin)
+.linearizable();
+
+/// Choose whether logins with a password need a second factor.
+pub const SET_LOGIN_POLICY: Endpoint<(), NoQuery, Json<LoginPolicy>, ()> = Endpoint::put(
+    "/v1/login-policy",
+    "change the login policy",
+    "Choose whether logins with a password need a second factor",
+);
+
+/// What the cluster requires of logins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginPolicy {
+    /// True if a user who logs in with a password, and has no second factor, can do nothing but set one up. Other
+    /// requests are refused with the code `second_factor_required`.
+    pub requires_second_factor: bool,
+}
+
 /// A request to invite a user.
 ///
 /// The client generates the invitation's secret, so the cluster never sees it. Whoever presents it may choose the
@@ -64,7 +89,7 @@ pub struct InviteUser {
 /// The longest validity of an invitation: 30 days.
 pub const INVITATION_TTL_MAX: Span = Span::seconds(30 * 24 * 3600);
 
-/// A role, and what it applies to.
+/// A role, and what it applies to. The scope can be omitted as in a request to assign a role.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -76,9 +101,15 @@ pub struct GrantedRole {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
+    /// True for a role that covers the whole cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_cluster: bool,
 }
 
 /// A request to assign or remove a role.
+///
+/// Without a scope, it changes the only role of the user or group, which keeps its scope. A first role needs a scope,
+/// except for `admin`, which then covers the whole cluster.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -93,6 +124,9 @@ pub struct SetRole {
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
     pub application: Option<ApplicationId>,
+    /// True for a role that covers the whole cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_cluster: bool,
 }
 
 /// How to treat the tokens of the user to remove.

@@ -45,7 +45,8 @@ async fn attempt(dev: &DevProcess, line: &str) -> Result<PmOutput> {
 
 /// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
 pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
-    let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
+    let token =
+        json!({ "name": "agent", "role": "admin", "whole_cluster": true, "hash": Digest::of(TOKEN.as_bytes()) });
     dev.client()?.change(&common::api::tokens::CREATE, (), &serde_json::from_value(token)?, None).await?;
     invite(&dev.client()?).await?;
 
@@ -240,6 +241,10 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     assert!(waits(invite).await?);
     approve(&dev.client()?, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
+
+    assert!(waits("user role laura viewer --in default").await?);
+    let request = dev.client()?.get(&REQUESTS, (), &NoQuery {}).await?.pop().context("a request waits")?;
+    assert_eq!(request.details[0], "result: viewer for the workspace default");
 
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);

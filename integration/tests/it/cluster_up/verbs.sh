@@ -164,7 +164,7 @@ notifications() {
 }
 
 accounts() {
-    pm user invite ada --role viewer
+    pm user invite ada --role viewer --whole-cluster
     pm user list | has ada
     pm user role ada developer
     pm user show ada | has developer
@@ -174,8 +174,9 @@ accounts() {
     pm user key remove "$(pm user key list | awk '$2 == "ada" { print $1 }')"
     pm user groups
     pm user provider
+    pm user second-factor | has optional
     pm user remove ada --yes
-    pm user token create robot
+    pm user token create robot --whole-cluster
     pm user token list | has robot
     pm user token revoke robot
     pm user audit | has robot
@@ -235,7 +236,7 @@ machines() {
 }
 
 leave() {
-    pm user token create laptop --role admin >token 2>advice
+    pm user token create laptop --role admin --whole-cluster >token 2>advice
     pm user logout
     # shellcheck disable=SC2091 # runs the advised command
     $(grep -o 'pm login .*' advice) <token

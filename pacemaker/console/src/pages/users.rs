@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::account::SECOND_FACTOR_REQUIRED;
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::users::{
-    GrantedRole, INVITE, InviteUser, LIST, LoginKind, REMOVE, RemovalQuery, RoleView, SET_ROLE, SetRole, UserView,
+    GrantedRole, INVITE, InviteUser, LIST, LOGIN_POLICY, LoginKind, LoginPolicy, REMOVE, RemovalQuery, RoleView,
+    SET_LOGIN_POLICY, SET_ROLE, SetRole, UserView,
 };
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
 use common::digest::Digest;
@@ -19,6 +21,7 @@ use serde::Deserialize;
 
 use super::entry::random_error;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::action;
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
 use crate::rights::Rights;
@@ -26,6 +29,8 @@ use crate::{Console, session};
 
 /// How long an invitation is valid. The page that shows its link says so too.
 const INVITATION_VALID_FOR: Span = Span::seconds(7 * 24 * 3600);
+/// The value of the field "Scope" for the whole cluster.
+const WHOLE_CLUSTER: &str = "cluster";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -34,6 +39,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/people/link", form(new_link))
         .route("/people/role", form(set_role))
         .route("/people/remove", form(remove))
+        .route("/people/login-policy", form(set_login_policy))
 }
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
@@ -48,6 +54,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let page = Page::new(Section::Users, "Users");
     let users = match users {
         Ok(users) => users,
+        Err(refusal) if refusal.0.code == SECOND_FACTOR_REQUIRED => return Err(refusal),
         Err(refusal) if refusal.is_forbidden() || refusal.is_missing() => {
             return Ok(page.fixed(html! {
                 h1 { "Users" }
@@ -57,6 +64,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         Err(refusal) => return Err(refusal),
     };
     let places = scopes(&rights?, &workspaces?, &applications?);
+    let policy = visitor.get(&LOGIN_POLICY, (), &NoQuery {}).await?;
 
     let user_table = html! {
         @if users.is_empty() {
@@ -76,7 +84,38 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         }
     };
 
-    Ok(page.fixed(html! { div .head { h1 { "Users" } } }).live("people", user_table).fixed(invitation_form(&places)))
+    Ok(page
+        .fixed(html! { div .head { h1 { "Users" } } })
+        .live("people", user_table)
+        .fixed(invitation_form(&places))
+        .fixed(login_policy(policy)))
+}
+
+fn login_policy(policy: LoginPolicy) -> Markup {
+    let path = "/people/login-policy";
+    html! {
+        h2 { "Two-factor authentication" }
+        @if policy.requires_second_factor {
+            @let question = "Allow signing in with only a password?";
+            p { "It is required for everyone who signs in with a password." }
+            (action(path, "Make it optional", question, &[("requires_second_factor", "false")]))
+        } @else {
+            @let question = "Require two-factor authentication? Users without it must set it up before they continue.";
+            p { "Each user decides whether to use it." }
+            (action(path, "Require it", question, &[("requires_second_factor", "true")]))
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct LoginPolicyForm {
+    requires_second_factor: bool,
+}
+
+async fn set_login_policy(visitor: Visitor, (): (), form: LoginPolicyForm) -> PageResult<FormResponse> {
+    let policy = LoginPolicy { requires_second_factor: form.requires_second_factor };
+    visitor.change(&SET_LOGIN_POLICY, (), &policy).await?;
+    redirect("/people")
 }
 
 /// The form that invites a user or changes a role. `places` come from [`scopes`].
@@ -98,6 +137,7 @@ fn invitation_form(places: &[ScopeChoice]) -> Markup {
                 option value="none" { "None: remove the role" }
             } }
             label { "Scope" select name="place" {
+                option value="" { "Choose, or keep the current scope" }
                 @for place in places { option value=(place.value) { (place.label) } }
             } }
             div .actions {
@@ -123,7 +163,7 @@ pub(super) struct ScopeChoice {
 pub(super) fn scopes(rights: &Rights, workspaces: &[Workspace], applications: &[ApplicationView]) -> Vec<ScopeChoice> {
     let mut scopes = Vec::new();
     if rights.everywhere(UserRole::Viewer) {
-        scopes.push(ScopeChoice { value: String::new(), label: "Whole cluster".to_owned() });
+        scopes.push(ScopeChoice { value: WHOLE_CLUSTER.to_owned(), label: "Whole cluster".to_owned() });
     }
 
     for workspace in workspaces {
@@ -214,28 +254,31 @@ impl RoleForm {
     }
 }
 
-/// A workspace or an application; neither for the whole cluster.
+/// The choice in the field "Scope". Nothing is set if the visitor has not chosen.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Scope {
     pub(super) workspace: Option<WorkspaceStub>,
     pub(super) application: Option<ApplicationId>,
+    pub(super) whole_cluster: bool,
 }
 
 /// Parses a value from [`scopes`].
 pub(super) fn scope(value: &str) -> PageResult<Scope> {
     let invalid = || Refusal::invalid("This scope does not exist.", "Choose one from the list.");
     match value.split_once(':') {
-        None if value.is_empty() => Ok(Scope { workspace: None, application: None }),
+        None if value.is_empty() => Ok(Scope::default()),
+        None if value == WHOLE_CLUSTER => Ok(Scope { whole_cluster: true, ..Scope::default() }),
         Some(("w", stub)) => {
-            Ok(Scope { workspace: Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), application: None })
+            Ok(Scope { workspace: Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), ..Scope::default() })
         }
-        Some(("a", id)) => Ok(Scope { workspace: None, application: Some(id.parse().map_err(|_| invalid())?) }),
+        Some(("a", id)) => Ok(Scope { application: Some(id.parse().map_err(|_| invalid())?), ..Scope::default() }),
         Some(_) | None => Err(invalid()),
     }
 }
 
 async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
     let name = form.user()?;
-    let Scope { workspace, application } = scope(&form.place)?;
+    let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
     let role = form.role()?.ok_or_else(|| {
         Refusal::invalid(
             "An invitation needs a role.",
@@ -243,7 +286,7 @@ async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResp
         )
     })?;
 
-    let role = GrantedRole { role, workspace, application };
+    let role = GrantedRole { role, workspace, application, whole_cluster };
     create_password_link(&visitor, name, Some(role)).await
 }
 
@@ -280,8 +323,9 @@ async fn create_password_link(
 }
 
 async fn set_role(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
-    let Scope { workspace, application } = scope(&form.place)?;
-    let request = SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application };
+    let Scope { workspace, application, whole_cluster } = scope(&form.place)?;
+    let request =
+        SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application, whole_cluster };
     visitor.change(&SET_ROLE, (), &request).await?;
     redirect("/people")
 }
@@ -295,4 +339,16 @@ async fn remove(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormResp
     let query = RemovalQuery::default();
     visitor.remove(&REMOVE, form.name, &query).await?;
     redirect("/people")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// C9
+    #[test]
+    fn untouched_scope_is_not_the_whole_cluster() {
+        assert_eq!(scope("").ok(), Some(Scope::default()));
+        assert_eq!(scope(WHOLE_CLUSTER).ok(), Some(Scope { whole_cluster: true, ..Scope::default() }));
+    }
 }
