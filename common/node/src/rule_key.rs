@@ -36,6 +36,8 @@ pub enum SignedFor<'a> {
     Password(&'a str),
     /// A session on its way from the console to this origin, for the browser with this state.
     Ticket(&'a str, &'a str),
+    /// A session in a link to this origin, for any client.
+    Link(&'a str),
     /// A session in a cookie of this origin.
     Session(&'a str),
     /// A session in a cookie of this origin, which ends with the password that has this signature.

@@ -579,6 +579,9 @@ pub struct VersionView {
     pub recipe: Option<crate::recipe::RecipeVersion>,
     /// True for the version that receives the requests.
     pub is_current: bool,
+    /// Its URLs while it runs. Unless it is current, they need the login.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
     /// When it was deployed.
     pub created: Timestamp,
     /// The user or token that deployed it.

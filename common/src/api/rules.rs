@@ -153,7 +153,7 @@ pub struct Weight {
     pub percent: u32,
 }
 
-/// The parameters that a router passes when it redirects a browser to the console.
+/// A request for a ticket. A router passes these parameters when it redirects a browser to the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EntryRequest {
@@ -163,13 +163,14 @@ pub struct EntryRequest {
     pub origin: String,
     /// The path to return to.
     pub next: String,
-    /// The value that ties the ticket to this browser.
-    pub state: String,
+    /// The value that ties the ticket to this browser. Omit it to get a link that works in any client for an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
 }
 
 /// The way into an application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EntryTicket {
-    /// The URL to open. It works only in the browser that the router sent.
+    /// The URL to open. With a `state`, it works only in the browser that the router sent.
     pub url: String,
 }

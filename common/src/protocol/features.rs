@@ -49,6 +49,7 @@ features! {
         FoundFilesInBackups: "keeping found files before a nightly or a final backup",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
+        PrivateReleases: "the login at the hostnames of releases that are not current",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",

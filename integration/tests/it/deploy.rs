@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use common::api::ApplicationView;
-use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
+use common::rules::TICKET_PATH;
+use integration::{Connection, DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde_json::Value;
 
 use crate::support::{body, deploy};
@@ -86,7 +87,19 @@ async fn unpromoted_release_waits_alongside_the_current_one() -> Result<()> {
     dev.pm(&["deploy", application.argument()?, "--no-promote"]).await?.success()?;
 
     assert_eq!(body(&dev, "hello").await?, "one");
-    let versioned = dev.get("2.web.hello.default.localhost", "/").await?;
+    let hostname = "2.web.hello.default.localhost";
+    eventually("the release asks for the login", || async {
+        (dev.get(hostname, "/").await.ok()?.status == 401).then_some(())
+    })
+    .await?;
+
+    let link = dev.pm(&["open", "hello", "--release", "2"]).await?.success()?.stdout;
+    let (origin, ticket) = link.trim().split_once(TICKET_PATH).context("the link has a ticket")?;
+    let host = origin.trim_start_matches("http://");
+    let entry = dev.get(host, &format!("{TICKET_PATH}{ticket}")).await?;
+    let cookie = entry.header("set-cookie").and_then(|cookie| cookie.split(';').next()).context("a session")?;
+    let request = format!("GET / HTTP/1.1\r\nhost: {host}\r\ncookie: {cookie}\r\n\r\n");
+    let versioned = Connection::open(dev.router()?).await?.send(&request).await?;
     assert_eq!((versioned.status, versioned.text().as_str()), (200, "two"));
     dev.pm(&["version", "promote", "hello", "2"]).await?.success()?;
     assert_eq!(body(&dev, "hello").await?, "two");

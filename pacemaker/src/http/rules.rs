@@ -35,7 +35,7 @@ const ROUTER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const TICKET_TTL: Span = Span::seconds(120);
 /// The length of a user's session: a working day, so that it rarely expires while a form is open.
 const USER_SESSION: Span = Span::seconds(12 * 3600);
-/// The length of a token's session. It is shorter, because revoking a token does not end its session.
+/// The length of a token's session, and of a link. It is shorter, because neither can be revoked.
 const TOKEN_SESSION: Span = Span::seconds(3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -118,11 +118,8 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
     })?;
 
     // The creator of a token chooses its name, which must not be mistaken for a user's name.
-    let (user, length) = if holder.is_login {
-        (holder.name.clone(), USER_SESSION)
-    } else {
-        (format!("token:{}", holder.name), TOKEN_SESSION)
-    };
+    let user = if holder.is_login { holder.name.clone() } else { format!("token:{}", holder.name) };
+    let length = if holder.is_login && request.state.is_some() { USER_SESSION } else { TOKEN_SESSION };
     let max_expiry = wall_clock().after(length);
     let session = VisitorSession {
         application: request.application,
@@ -131,10 +128,11 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
         expires: holder.expires.unwrap_or(max_expiry).min(max_expiry),
     };
 
-    let ticket = key(&api).sign(
-        SignedFor::Ticket(&request.origin, &request.state),
-        &(session, request.next, wall_clock().after(TICKET_TTL)),
-    );
+    let (purpose, expires) = match &request.state {
+        Some(state) => (SignedFor::Ticket(&request.origin, state), wall_clock().after(TICKET_TTL)),
+        None => (SignedFor::Link(&request.origin), session.expires),
+    };
+    let ticket = key(&api).sign(purpose, &(session, &request.next, expires));
     url.set_query(Some(&ticket));
     Ok(EntryTicket { url: url.into() })
 }

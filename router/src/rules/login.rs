@@ -4,6 +4,7 @@
 //! router ──state──► console, which signs the user in ──ticket──► router ──session cookie──► the first URL
 //! ```
 //! The state is the hash of a cookie. So a ticket works only in the browser that asked for it, and only briefly.
+//! A link from `pm open` is a ticket without a state, so it works in any client.
 //! Sessions are signed, so routers check them without a pacemaker.
 
 use common::api::rules::EntryRequest;
@@ -50,7 +51,7 @@ pub(crate) fn begin(guard: &Guard, visitor: &mut Visitor, next: String, secret: 
         application: guard.application,
         origin: visitor.origin(),
         next,
-        state: Digest::of(secret.as_bytes()).into(),
+        state: Some(Digest::of(secret.as_bytes()).into()),
     };
     Some(format!("{ENTER_PATH}?{}", serde_urlencoded::to_string(request).ok()?))
 }
@@ -59,9 +60,10 @@ pub(crate) fn begin(guard: &Guard, visitor: &mut Visitor, next: String, secret: 
 pub(crate) fn finish(visitor: &mut Visitor, ticket: &str) -> Option<String> {
     let key = visitor.arrival.key.as_ref()?;
     let origin = visitor.origin();
-    let state = Digest::of(visitor.cookie(STATE_COOKIE)?.as_bytes());
-    let (session, next, expires): (VisitorSession, String, Timestamp) =
-        key.read(SignedFor::Ticket(&origin, state.as_str()), ticket)?;
+    let state = visitor.cookie(STATE_COOKIE).map(|secret| Digest::of(secret.as_bytes()));
+    let (session, next, expires): (VisitorSession, String, Timestamp) = state
+        .and_then(|state| key.read(SignedFor::Ticket(&origin, state.as_str()), ticket))
+        .or_else(|| key.read(SignedFor::Link(&origin), ticket))?;
     if expires < visitor.arrival.time {
         return None;
     }
@@ -82,6 +84,31 @@ mod tests {
 
     use super::*;
     use crate::rules::visitor::Arrival;
+
+    #[test]
+    fn link_works_without_a_cookie_at_one_origin_until_it_expires() {
+        let key = Arc::new(RuleKey::new(&Secret::new("key".to_owned())));
+        let session =
+            VisitorSession { application: ApplicationId(1), user: "ci".to_owned(), login: 0, expires: Timestamp(100) };
+        let content = (session, "/", Timestamp(100));
+        let link = key.sign(SignedFor::Link("https://a.test"), &content);
+        let ticket = key.sign(SignedFor::Ticket("https://a.test", ""), &content);
+        let open = |host: &str, signed: &str, time| {
+            let mut headers = HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
+            let arrival = Arrival {
+                address: [127, 0, 0, 1].into(),
+                is_secure: true,
+                time: Timestamp(time),
+                key: Some(Arc::clone(&key)),
+            };
+            finish(&mut Visitor::take_from(&mut headers, arrival), signed)
+        };
+
+        assert_eq!(open("a.test", &link, 99).unwrap(), "https://a.test/");
+        assert_eq!(open("b.test", &link, 99), None);
+        assert_eq!(open("a.test", &link, 101), None);
+        assert_eq!(open("a.test", &ticket, 99), None);
+    }
 
     #[test]
     fn a_session_is_valid_for_one_application_at_one_origin_until_it_ends() {

@@ -25,7 +25,7 @@ pub(super) const EVERYDAY: [(&str, &str); 8] = [
   pm logs --follow
   pm logs shop --since 2h --grep timeout",
     ),
-    ("open", "\n  pm open\n  pm open shop"),
+    ("open", "\n  pm open\n  pm open shop\n  pm open shop --release r5"),
     (
         "env",
         "

@@ -8,8 +8,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use common::api::rules::{CREATE_TICKET, EntryRequest};
 use common::rules::ENTER_PATH;
-use http::Uri;
 use http::header::REFRESH;
+use http::{StatusCode, Uri};
 use maud::html;
 
 use crate::Console;
@@ -22,6 +22,11 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// Responds with a page, because the security policy does not let the sign-in form redirect to another site.
 async fn enter(visitor: Visitor, uri: Uri, Query(request): Query<EntryRequest>) -> Response {
+    // Any site can send a browser here, so the ticket must work only in this browser.
+    if request.state.is_none() {
+        return StatusCode::BAD_REQUEST.into_response();
+    }
+
     let url = match visitor.change(&CREATE_TICKET, (), &request).await {
         Ok(ticket) => ticket.url,
         Err(refusal) => return refuse(&refusal, None, &path_of(&uri), None),

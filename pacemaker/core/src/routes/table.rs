@@ -2,7 +2,7 @@
 //!
 //! An application's names are `<version>.<type>.<application>.<workspace>.<cluster>` for each version that runs, and
 //! `<type>.<application>.<workspace>.<cluster>` with the manifest's hostnames for the current version. During a
-//! switchover, the latter lead to both versions.
+//! switchover, the latter lead to both versions. The name of any other version needs the login.
 //!
 //! **Invariant:** a backend is an instance that runs and is not withdrawn. If any instances of its version and type
 //! are healthy, only those are backends. If none is, all stay: a response that shows the problem is better than none.
@@ -19,6 +19,7 @@ use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::id::VersionNumber;
 use common::instance::InstanceState;
+use common::protocol::Feature;
 use common::routing_table::{API_LABEL, Backend, Route, Sleep, WeightedRoute};
 use common::rules::tcp;
 
@@ -52,14 +53,14 @@ pub(crate) fn routes_of(state: &State, application: &Application) -> BTreeMap<St
     let mut routes = BTreeMap::new();
     let mut shared: BTreeMap<VersionNumber, Vec<(String, Route)>> = BTreeMap::new();
     for version in application.versions.values() {
-        let is_shared = serving_versions(application).any(|serving| serving.number == version.number)
-            || canary.is_some_and(|canary| canary.version == version.number);
+        let is_serving = serving_versions(application).any(|serving| serving.number == version.number);
+        let is_shared = is_serving || canary.is_some_and(|canary| canary.version == version.number);
         if !is_shared && version.instances.is_empty() {
             continue;
         }
 
         for instance_type in routed_types(version) {
-            let route = paths::route_with_paths(state, application, version, instance_type);
+            let mut route = paths::route_with_paths(state, application, version, instance_type);
             if is_shared {
                 let named_routes = shared_routes(state, application, version, instance_type, &route);
                 shared.entry(version.number).or_default().extend(named_routes);
@@ -67,6 +68,10 @@ pub(crate) fn routes_of(state: &State, application: &Application) -> BTreeMap<St
             if !route.backends.is_empty()
                 && let Some(name) = version_hostname(state, application, version, instance_type)
             {
+                if !is_serving && state.supports(Feature::PrivateReleases) {
+                    let login = rules::login_only(state, application);
+                    route.change_all(&|route| route.rules.restrictions.add(&login));
+                }
                 routes.insert(name, route);
             }
         }

@@ -14,7 +14,7 @@ use pacemaker_core::instances::leases;
 use pacemaker_core::lookups::copies::copies_of;
 use pacemaker_core::lookups::jobs::job_of_service;
 use pacemaker_core::lookups::{data_owners, previews, service_kinds};
-use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::applications::{Application, Version, VersionGoal};
 use pacemaker_core::records::backups::orders::BackupOrder;
 use pacemaker_core::records::instances::Instance;
 use pacemaker_core::toolchains::servers;
@@ -84,7 +84,7 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
             .versions
             .values()
             .rev()
-            .map(|version| version_view(state, application, version))
+            .map(|version| version_view(state, application, version, addresses))
             .collect(),
         job: application.busy_with(),
         urls: current.map(|version| urls(state, application, version, addresses)).unwrap_or_default(),
@@ -115,12 +115,14 @@ fn view(state: &State, application: &Application, addresses: &Addresses<'_>) -> 
     })
 }
 
-fn version_view(state: &State, application: &Application, version: &Version) -> VersionView {
+fn version_view(state: &State, application: &Application, version: &Version, addresses: &Addresses<'_>) -> VersionView {
+    let is_running = version.goal == VersionGoal::Running;
     VersionView {
         id: version.id,
         number: version.number,
         state: version.state,
         is_current: application.current == Some(version.number),
+        urls: if is_running { urls(state, application, version, addresses) } else { Vec::new() },
         created: version.created,
         by: version.deployed_by.clone(),
         repeats: version.repeats,

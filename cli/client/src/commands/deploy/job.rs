@@ -82,6 +82,11 @@ impl StartedDeployment<'_> {
             .collect();
         if !arguments.no_promote {
             requests::report_requests(connection, &view.job, before).await;
+        } else if !view.urls.is_empty() {
+            let argument = with_workspace(application.as_str(), &connection.workspace);
+            connection.inform(&format!(
+                "only the current release is public: `pm open {argument} --release {release}` prints a link to this one"
+            ));
         }
 
         Ok(DeployOutput {

@@ -29,6 +29,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         usage: None,
     });
     VersionView {
+        urls: Vec::new(),
         id: VersionId(number),
         number: VersionNumber(number),
         state,

@@ -1,5 +1,7 @@
 //! Combines the rules of a manifest with the rules that commands have set.
 
+use std::collections::BTreeMap;
+
 use common::application::InstanceTypeSpec;
 use common::rules::{ErrorPage, Guard, Maintenance, Restrictions, RouteRules};
 
@@ -60,6 +62,19 @@ fn restrictions(state: &State, application: &Application, instance_type: &Instan
             .chain(restore_maintenance(state, application))
             .collect(),
     }
+}
+
+/// Admits only the cluster's users. The application's passwords and open paths are for visitors, so they do not count.
+pub(super) fn login_only(state: &State, application: &Application) -> Restrictions {
+    let guard = Guard {
+        application: application.id,
+        passwords: BTreeMap::new(),
+        login: Some(state.people.revocations),
+        revoked_users: state.people.revoked_users.clone(),
+        open_paths: Vec::new(),
+        preflights: false,
+    };
+    Restrictions { guards: vec![guard], ..Restrictions::default() }
 }
 
 /// The maintenance of an application that is being restored. If its data is lost and no restore has begun, routers

@@ -122,6 +122,20 @@ fn deployment_without_promotion_runs_beside_the_current_version() {
 }
 
 #[test]
+fn only_the_current_release_is_public() {
+    let mut world = World::new(10, 1);
+    world.deploy_ok(&hello(1));
+    let (job, _) = world.deploy(&hello(1), Behaviour::Good, false).unwrap();
+    world.finish(job);
+
+    let table = table::routes(&world.state);
+    let guards = |hostname: &str| table.lookup(hostname).unwrap().rules.restrictions.guards.clone();
+
+    assert!(guards(MAIN).is_empty() && guards(&format!("1.{MAIN}")).is_empty());
+    assert!(guards(&format!("2.{MAIN}"))[0].login.is_some());
+}
+
+#[test]
 fn aborted_deployment_is_undone() {
     let mut world = World::new(14, 1);
     let first = world.deploy_ok(&hello(1));
