@@ -94,6 +94,9 @@ pub struct PageRequest {
 pub struct PageResponse {
     /// The status; none without a response.
     pub status: Option<u16>,
+    /// The target of a redirect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
     /// True if the time limit has passed.
     pub has_timed_out: bool,
     /// The result in words, with the beginning of an error page, but without secrets.

@@ -121,6 +121,9 @@ pub struct RulesView {
     pub users: Vec<String>,
     /// True if the cluster's users can sign in.
     pub login: bool,
+    /// True while it needs the login because its first page leads to an installer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_installer: bool,
     /// The addresses that are refused.
     #[serde(default, skip_serializing_if = "is_default")]
     pub blocked: Vec<Network>,

@@ -50,6 +50,7 @@ features! {
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         PrivateReleases: "the login at the hostnames of releases that are not current",
+        ClosedInstallers: "the login in front of an installer",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         FailedServices: "failing a job whose services cannot be provided",

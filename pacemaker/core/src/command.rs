@@ -104,6 +104,7 @@ commands! {
     deployment::keep_in_place { KeepInPlace, KeepAndDelete }
     health::baseline { StartBaseline }
     health::condition { RecordTrouble }
+    health::installer { RecordInstaller }
     health::pages { RecordPages }
     health::watch { FailRelease }
     instances::moving { MoveInstance }

@@ -1,6 +1,7 @@
 //! Health as visitors experience it, without any configuration.
 //!
 //! - `pages`: a release whose front page has broken does not become current.
+//! - `installer`: an application whose front page leads to an installer needs the login.
 //! - `watch`: a release whose requests fail afterwards is rolled back.
 //! - `baseline`: the stopped previous release is started for that comparison.
 //! - `condition`: the requests to an application fail or are slow.
@@ -10,5 +11,6 @@
 
 pub mod baseline;
 pub mod condition;
+pub mod installer;
 pub mod pages;
 pub mod watch;

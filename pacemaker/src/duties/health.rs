@@ -1,6 +1,7 @@
 //! The duties that carry out the rules of [`pacemaker_views::health`].
 
 mod hung;
+mod installers;
 mod pages;
 mod traffic;
 
@@ -48,6 +49,8 @@ pub(crate) struct Examiner {
 /// Starts all duties.
 pub(crate) fn start(duties: &mut Duties<'_>, examiner: Examiner) {
     duties.start(pages::PageChecks(examiner.clone()));
+    duties.start(installers::FirstSearches(examiner.clone()));
+    duties.start(installers::RepeatedSearches(examiner.clone()));
     duties.start(hung::HungInstances(examiner.clone()));
     duties.start(hung::RollbackBlockers(examiner.clone()));
     duties.start(traffic::ReleaseWatches(examiner.clone()));

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_views::applications::view::{application_view, job_view};
 use pacemaker_views::certificates::due::router_node_addresses;
+use pacemaker_views::health::installer::is_installer;
 use pacemaker_views::procedures::first_start::DueVisit;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use reqwest::{Client, Response, StatusCode, Url};
@@ -26,8 +27,6 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 const ADDRESSES_MAX: usize = 8;
 /// The maximum number of redirects to follow from the first page, which often redirects to a login.
 const REDIRECTS_MAX: usize = 5;
-/// The names of the directories and pages in which applications are installed.
-const INSTALLER_NAMES: [&str; 4] = ["install", "installation", "installer", "setup"];
 /// The part of a page that is read. Debug pages name the error at the top.
 const PAGE_MAX_BYTES: usize = 256 * 1024;
 /// The most style sheets and scripts that are loaded.
@@ -60,10 +59,12 @@ enum Landing {
 /// Returns warnings about broken pages and files; none if this machine cannot reach a router.
 pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem> {
     let (view, routers) = api.replica.read(|state| {
-        // The routers respond with 503 for a stopped application, which is no fault.
-        let is_running =
-            state.applications().get(&due.application).is_some_and(|application| application.stopped.is_none());
-        let view = if is_running { job_view(state, job, api.routers) } else { None };
+        // The routers respond with 503 for a stopped application, and with 401 for an installer. Neither is a fault.
+        let is_open = state
+            .applications()
+            .get(&due.application)
+            .is_some_and(|application| application.stopped.is_none() && !application.has_installer());
+        let view = if is_open { job_view(state, job, api.routers) } else { None };
         (view, router_node_addresses(state))
     });
 
@@ -225,7 +226,7 @@ impl Visitor {
             if !self.is_own(&url) {
                 return Some(Landing::Elsewhere(url));
             }
-            if is_installer(&url) {
+            if is_installer(url.path()) {
                 return None;
             }
         }
@@ -297,12 +298,6 @@ impl Visitor {
     }
 }
 
-/// True for a page such as `/setup.php`. Some installers belong to their first visitor, and would lock the user out.
-fn is_installer(url: &Url) -> bool {
-    let is_installer_name = |name: &str| INSTALLER_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known));
-    url.path().split(['/', '.']).any(is_installer_name)
-}
-
 async fn read_page_start(mut response: Response) -> String {
     let mut page = Vec::new();
     while page.len() < PAGE_MAX_BYTES
@@ -311,24 +306,4 @@ async fn read_page_start(mut response: Response) -> String {
         page.extend(chunk);
     }
     String::from_utf8_lossy(&page).into_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn installer_is_recognized_by_its_path() {
-        for (path, expected) in [
-            ("/setup.php", true),
-            ("/wp-admin/install.php", true),
-            ("/Install/index.php?step=1", true),
-            ("/login?next=/setup", false),
-            ("/installments", false),
-        ] {
-            let url = Url::parse(&format!("http://shop.test{path}")).unwrap();
-
-            assert_eq!(is_installer(&url), expected, "{path}");
-        }
-    }
 }

@@ -113,7 +113,8 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
             StatusCode::NOT_FOUND,
             "not_found",
             "You cannot open this application.",
-            "You have no role for it, or this is not one of its addresses. Ask an administrator for the role `viewer`.",
+            "You have no role for it, or this is not one of its addresses. Ask an administrator for the role `viewer`, \
+             or for `developer` if it is not installed yet.",
         )
     })?;
 

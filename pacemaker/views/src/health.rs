@@ -1,6 +1,7 @@
 //! Health as visitors experience it, without any configuration.
 //!
 //! - `pages`: the front pages to compare before a release becomes current.
+//! - `installer`: the front pages that may lead to an installer.
 //! - `watch`: the requests that show whether a rollback would help.
 //! - `hung`: the instances that have stopped answering, and must be restarted.
 //! - `condition`: the state that all views show.
@@ -10,6 +11,7 @@
 
 pub mod condition;
 pub mod hung;
+pub mod installer;
 pub mod pages;
 pub(crate) mod uploads;
 pub mod watch;

@@ -32,10 +32,12 @@ pub(crate) fn unserved_domains<'a>(
 }
 
 /// The number to sign a new session with. None unless the application asks for a login at this hostname, and the
-/// holder may see the application, or the application that it is a preview of.
+/// holder may see the application, or the application that it is a preview of. An installer needs a developer.
 pub fn login_at(state: &State, id: ApplicationId, hostname: &str, holder: &Holder) -> Option<u64> {
-    let original = preview_source(state, state.applications().get(&id)?).map(|original| original.id);
-    let may_see = |id| rights::allows(state, &holder.rights, UserRole::Viewer, Scope::Application(id));
+    let application = state.applications().get(&id)?;
+    let original = preview_source(state, application).map(|original| original.id);
+    let role = if application.has_installer() { UserRole::Developer } else { UserRole::Viewer };
+    let may_see = |id| rights::allows(state, &holder.rights, role, Scope::Application(id));
     let needs_login = |route: &Route| {
         route.rules.restrictions.guards.iter().any(|guard| guard.application == id && guard.login.is_some())
     };

@@ -1,7 +1,7 @@
 //! `pm open`: opens an application in the user's browser.
 
 use clap::Args;
-use common::api::rules::{CREATE_TICKET, EntryRequest};
+use common::api::rules::{CREATE_TICKET, EntryRequest, VIEW};
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 
 use crate::connection::Connection;
@@ -36,7 +36,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &OpenArguments) -> C
         return Err(CommandError::failed(action, "it has no web address").next(next));
     };
 
-    let needs_link = other_release.is_some();
+    let needs_link = other_release.is_some() || connection.get(&VIEW, view.id, &action).await?.has_installer;
     let url = if needs_link { create_link(connection, view.id, &url, &action).await? } else { url };
 
     if browser::is_available() && !connection.output.is_json() {

@@ -24,7 +24,9 @@ pub(crate) async fn get_status(router: &str, url: &str) -> CommandResult<u16> {
         }
     };
 
-    if head.to_ascii_lowercase().contains("\nx-pm-router-error:") {
+    // An application behind the login, such as one with an installer, works as intended.
+    let headers = head.to_ascii_lowercase();
+    if headers.contains("\nx-pm-router-error:") && !headers.contains("\nx-pm-router-error: login_required") {
         return Err(failed(format!("the router responded: {}", first_line(&head))));
     }
     status(&head).ok_or_else(|| failed(format!("the response is not HTTP: {}", first_line(&head))))

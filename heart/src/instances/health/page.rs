@@ -49,6 +49,10 @@ impl Server {
         let probe = Probe { address, hostname: Some(&request.host), path: &request.path };
         let result = tokio::time::timeout(request.timeout.duration(), probe.send()).await;
         let has_timed_out = result.is_err();
+        let location = match &result {
+            Ok(Ok(response)) => response.location.clone(),
+            Ok(Err(_)) | Err(_) => None,
+        };
 
         let (status, description) = match result {
             Ok(Ok(response)) if response.prefix.is_empty() => {
@@ -62,6 +66,6 @@ impl Server {
             Ok(Err(error)) => (None, format!("no response ({error})")),
             Err(_) => (None, format!("no response within {}", request.timeout)),
         };
-        PageResponse { status, has_timed_out, description, output_tail: String::new() }
+        PageResponse { status, location, has_timed_out, description, output_tail: String::new() }
     }
 }

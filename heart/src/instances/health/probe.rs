@@ -7,6 +7,7 @@ use futures_util::future::{Either, select};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
+use hyper::header::LOCATION;
 use hyper_util::rt::TokioIo;
 use node::instance_request;
 use tokio::net::TcpStream;
@@ -18,6 +19,8 @@ const PREFIX_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(super) struct ProbeResponse {
     pub(super) status: u16,
+    /// The target of a redirect.
+    pub(super) location: Option<String>,
     /// The first bytes of an error page.
     pub(super) prefix: Vec<u8>,
 }
@@ -45,11 +48,13 @@ impl Probe<'_> {
         let exchange = async {
             let response = sender.send_request(request).await?;
             let status = response.status().as_u16();
+            let location = if response.status().is_redirection() { response.headers().get(LOCATION) } else { None };
+            let location = location.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
             let prefix = match status {
                 ..400 => Vec::new(),
                 _ => read_prefix(response.into_body()).await,
             };
-            Ok(ProbeResponse { status, prefix })
+            Ok(ProbeResponse { status, location, prefix })
         };
 
         let exchange = std::pin::pin!(exchange);

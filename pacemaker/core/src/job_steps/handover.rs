@@ -4,6 +4,7 @@ use common::id::{ApplicationId, VersionNumber};
 
 use crate::crons::versions;
 use crate::definition::update::complete_update;
+use crate::health::installer::begin_installer_check;
 use crate::instances::progress::{Level, has_reached, is_type_settled};
 use crate::jobs::lifecycle::end_canary;
 use crate::records::applications::{Switch, SwitchPhase};
@@ -17,6 +18,7 @@ pub(crate) fn begin_switch(change: &mut Transition<'_>, id: ApplicationId, to: V
     let generation = change.index();
     let since = change.now();
     record_stable_types(change, id);
+    begin_installer_check(change, id, to);
     if let Some(application) = change.application(id) {
         application.switch =
             Some(Switch { from: application.current, to, phase: SwitchPhase::Both, generation, since });
@@ -56,6 +58,7 @@ pub(crate) fn hand_over(change: &mut Transition<'_>, id: ApplicationId) {
     };
     if switch.phase != SwitchPhase::Handover
         || application.awaits_pages()
+        || application.awaits_installer_check()
         || !has_reached(change.state, application, switch.to, Level::Healthy)
     {
         return;

@@ -30,7 +30,7 @@ pub fn definition_of(state: &State, application: &Application) -> Definition {
         backups: _, rotations: _, detached: _, borrowed: _, services_being_removed: _, exempt_services: _,
         origins: _, carry_over: _, read_only_passwords: _, account_owners: _,
         scalings: _, expires: _, is_resuming: _, needs_release: _, last_set: _, followed: _, page_check: _,
-        baseline_starts: _,
+        baseline_starts: _, installer: _,
         watch: _, trouble: _, update: _, update_sets: _, protection: _, server_major: _, fallback_until: _,
         scaled_quantities: _, restore_hold: _, has_older_queue: _, is_air_gapped: _, server_settings: _,
         copy_of: _, rehearsals: _, proof_schedule: _,

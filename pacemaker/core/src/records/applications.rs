@@ -34,7 +34,7 @@ use crate::records::backups::{Backups, LastSet, ProofSchedule};
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
 use crate::records::definitions::{Definition, Previews};
-use crate::records::health::{PageCheck, ReleaseWatch, Symptom};
+use crate::records::health::{InstallerCheck, PageCheck, ReleaseWatch, Symptom};
 use crate::records::protection::Protection;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
@@ -236,6 +236,8 @@ pub struct Application {
     pub followed: Option<Box<Definition>>,
     /// The comparison of pages that its job includes.
     pub page_check: Option<PageCheck>,
+    /// Set if its first page leads to an installer, or may do so.
+    pub installer: Option<InstallerCheck>,
     /// Set if the current release is rolled back for failing requests during the watch window.
     pub watch: Option<ReleaseWatch>,
     /// When the stopped baseline of `watch` was started for a comparison, for each symptom.
@@ -533,6 +535,7 @@ impl Application {
             previews: Previews::default(),
             followed: None,
             page_check: None,
+            installer: None,
             watch: None,
             baseline_starts: BTreeMap::new(),
             trouble: None,

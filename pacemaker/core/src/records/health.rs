@@ -17,6 +17,17 @@ pub enum PageCheck {
     Passed,
 }
 
+/// The reason why an application is closed because of an installer, or why it is not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InstallerCheck {
+    /// The first release is being routed. Requests wait until the leader has seen its first page.
+    Pending,
+    /// The first page leads to an installer, so the application needs the login.
+    Found,
+    /// A user has opened the application anyway. It is not checked again.
+    Waived,
+}
+
 /// A release whose error rate is compared with that of the release that it has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseWatch {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::health::InstallerCheck;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::rules::ApplicationRules;
 use crate::state::State;
@@ -59,8 +60,16 @@ impl LogCommand for ChangeRule {
         change_rules(&mut rules, self.change.clone())?;
         check_rules(&rules)?;
 
+        // Turning off a login that a user has turned on must not also open the installer.
+        let opens_installer = self.change == RuleChange::Login { is_on: false }
+            && application.has_installer()
+            && !application.rules.access.login;
+
         if let Some(application) = change.application(self.application) {
             application.rules = rules;
+            if opens_installer {
+                application.installer = Some(InstallerCheck::Waived);
+            }
         }
         Ok(Outcome::Done)
     }

@@ -122,7 +122,7 @@ fn route_of(state: &State, application: &Application, version: &Version, instanc
     let mut backends = backends(state, version, instance_type);
     let awaits_page_check =
         instance_type.exclusive && application.awaits_pages() && application.exclusive_owner == Some(version.number);
-    if application.is_updating() || awaits_page_check {
+    if application.is_updating() || awaits_page_check || application.awaits_installer_check() {
         backends.clear();
     }
 
@@ -130,6 +130,7 @@ fn route_of(state: &State, application: &Application, version: &Version, instanc
     let is_paused = application.is_resuming
         || application.is_updating()
         || application.stopped == Some(Stopped::Publishing)
+        || application.awaits_installer_check()
         || is_exclusive_paused;
 
     Route {

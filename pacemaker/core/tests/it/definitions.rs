@@ -12,6 +12,7 @@ mod found_files;
 mod generators;
 mod held_previews;
 mod imports;
+mod installers;
 mod overrides;
 mod points;
 mod previews;

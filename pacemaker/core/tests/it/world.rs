@@ -24,8 +24,8 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::KeepFoundData;
 use pacemaker_core::command::{
-    Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordPages,
-    RegisterNode, Rejection, StepReleaseBackup,
+    Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordInstaller,
+    RecordPages, RegisterNode, Rejection, StepReleaseBackup,
 };
 use pacemaker_core::data::backups::releases::ReleaseBackupStep;
 use pacemaker_core::lookups::jobs;
@@ -35,6 +35,7 @@ use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::cluster::ClusterSettings;
 use pacemaker_core::{State, invariants, recovery};
 use pacemaker_views::data::backups::releases;
+use pacemaker_views::health::installer::due_first_searches;
 use pacemaker_views::health::pages::due_pages;
 use pacemaker_views::kept_paths::due_searches;
 use pacemaker_views::plan::{Planner, plan};
@@ -72,6 +73,8 @@ pub(crate) struct Proposal {
 }
 
 pub(crate) struct World {
+    /// True if the front page of each first release leads to an installer.
+    pub(crate) has_installers: bool,
     pub(crate) state: State,
     pub(crate) random: Random,
     pub(crate) now: Timestamp,
@@ -124,6 +127,7 @@ impl World {
             now: Timestamp(1_000_000),
             reports: NodeReports { elected: Timestamp(1_000_000), ..NodeReports::default() },
             planner: Planner::default(),
+            has_installers: false,
             crons: Crons::new(seed),
             hearts: BTreeMap::new(),
             routers: BTreeMap::new(),
@@ -333,8 +337,16 @@ impl World {
         }
     }
 
-    /// Records that the front page of every new release works.
+    /// Records that the front page of every new release works, and whether a first release has an installer.
     fn pass_page_checks(&mut self) {
+        for search in due_first_searches(&self.state) {
+            let record = RecordInstaller {
+                application: search.application,
+                release: search.release,
+                is_found: self.has_installers,
+            };
+            self.apply(&Command::RecordInstaller(record)).unwrap();
+        }
         for due in due_pages(&self.state) {
             self.apply(&Command::RecordPages(RecordPages {
                 job: due.job,

@@ -12,6 +12,7 @@ use pacemaker_views::health::pages::{DuePages, PagePair, due_pages, grace_period
 use tokio::time::Instant;
 
 use super::Examiner;
+use super::installers::search_new_release;
 use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The time between two requests for a page that does not work yet.
@@ -37,6 +38,13 @@ impl Duty for PageChecks {
         let (working, broken) = tokio::join!(join_all(working), join_all(broken));
 
         let broken = broken.into_iter().flatten().next();
+        if broken.is_none() {
+            let outcome = search_new_release(&self.0, due.job).await;
+            if outcome != AttemptOutcome::Done {
+                return outcome;
+            }
+        }
+
         let record = RecordPages {
             job: due.job,
             stage: due.stage.clone(),

@@ -5,6 +5,7 @@ use common::api::rules::RulesView;
 use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
+use pacemaker_core::health::installer::describe_installer;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::routes::hostnames::type_hostname;
@@ -27,6 +28,7 @@ pub fn rules_view(state: &State, id: ApplicationId) -> Result<RulesView, Rejecti
         networks: rules.access.networks.clone(),
         users: rules.access.passwords.keys().cloned().collect(),
         login: rules.access.login,
+        has_installer: application.has_installer(),
         blocked: rules.access.blocked.clone(),
         open_paths: rules.access.open_paths.clone(),
         preflights: rules.access.preflights,
@@ -62,6 +64,7 @@ pub(crate) fn describe_routing(state: &State, application: &Application) -> Vec<
     ports
         .chain(maintenance)
         .chain(hold)
+        .chain(application.has_installer().then(|| describe_installer(state, application.id)))
         .chain(describe_stopped(state, application))
         .chain(weights::describe_canary(state, application))
         .chain(describe_dead_paths(state, application))

@@ -127,6 +127,9 @@ fn describe(rules: &RulesView) -> String {
     if rules.preflights {
         text.push_str("open       CORS preflights\n");
     }
+    if rules.has_installer {
+        text.push_str("The site needs the login while its first page leads to an installer.\n");
+    }
     text.extend(
         rules.restricted_types.iter().map(|name| format!("The `access` of `{name}` in the manifest applies too.\n")),
     );

@@ -17,7 +17,7 @@ use common::time::Span;
 use crate::records::applications::{Application, HoldStage, RestoreHold, Version};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
 use crate::records::definitions::{Code, Definition, DefinitionUndo};
-use crate::records::health::PageCheck;
+use crate::records::health::{InstallerCheck, PageCheck};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::replication::Replication;
 use crate::records::rules::Canary;
@@ -222,6 +222,16 @@ impl Application {
     /// True while the exclusive types of a new release have not shown that their pages work.
     pub(crate) fn awaits_pages(&self) -> bool {
         matches!(self.page_check, Some(PageCheck::AfterHandover(_))) && self.exclusive_owner != self.current
+    }
+
+    /// True while the first release waits for the leader to look for an installer.
+    pub fn awaits_installer_check(&self) -> bool {
+        self.switch.is_some() && self.installer == Some(InstallerCheck::Pending)
+    }
+
+    /// True while the application needs the login because its first page leads to an installer.
+    pub fn has_installer(&self) -> bool {
+        self.installer == Some(InstallerCheck::Found)
     }
 
     /// True for the release of a day's first point, if that point has no definition of its own.

@@ -13,8 +13,13 @@ use crate::state::State;
 
 /// The rules of every route to a type.
 pub(super) fn route_rules(state: &State, application: &Application, instance_type: &InstanceTypeSpec) -> RouteRules {
+    let mut restrictions = restrictions(state, application, instance_type);
+    if application.has_installer() {
+        restrictions.add(&login_only(state, application));
+    }
+
     RouteRules {
-        restrictions: restrictions(state, application, instance_type),
+        restrictions,
         pages: application
             .rules
             .error_pages

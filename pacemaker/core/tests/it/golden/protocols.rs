@@ -128,11 +128,12 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 9] = [
+    const NEW_COMMANDS: [&str; 10] = [
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",
         "KeepInPlace",
+        "RecordInstaller",
         "RestartServer",
         "RollbackTo",
         "StartBaseline",
