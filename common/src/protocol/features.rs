@@ -51,6 +51,8 @@ features! {
         RequiredSecondFactor: "requiring a second factor",
         HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
+        PrivateReleases: "the login at the hostnames of releases that are not current",
+        ClosedInstallers: "the login in front of an installer",
         WithoutBuildah: "refusals of Dockerfiles that do not recommend buildah",
         RestartsWithoutBuilder: "restarting a release that no node could build again",
         PublicFiles: "publishing files with `public_files`",

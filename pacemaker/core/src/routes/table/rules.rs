@@ -1,5 +1,7 @@
 //! Combines the rules of a manifest with the rules that commands have set.
 
+use std::collections::BTreeMap;
+
 use common::application::InstanceTypeSpec;
 use common::rules::{ErrorPage, Guard, Maintenance, Restrictions, RouteRules};
 
@@ -11,8 +13,13 @@ use crate::state::State;
 
 /// The rules of every route to a type.
 pub(super) fn route_rules(state: &State, application: &Application, instance_type: &InstanceTypeSpec) -> RouteRules {
+    let mut restrictions = restrictions(state, application, instance_type);
+    if application.has_installer() {
+        restrictions.add(&login_only(state, application));
+    }
+
     RouteRules {
-        restrictions: restrictions(state, application, instance_type),
+        restrictions,
         pages: application
             .rules
             .error_pages
@@ -60,6 +67,19 @@ fn restrictions(state: &State, application: &Application, instance_type: &Instan
             .chain(restore_maintenance(state, application))
             .collect(),
     }
+}
+
+/// Admits only the cluster's users. The application's passwords and open paths are for visitors, so they do not count.
+pub(super) fn login_only(state: &State, application: &Application) -> Restrictions {
+    let guard = Guard {
+        application: application.id,
+        passwords: BTreeMap::new(),
+        login: Some(state.people.revocations),
+        revoked_users: state.people.revoked_users.clone(),
+        open_paths: Vec::new(),
+        preflights: false,
+    };
+    Restrictions { guards: vec![guard], ..Restrictions::default() }
 }
 
 /// The maintenance of an application that is being restored. If its data is lost and no restore has begun, routers

@@ -134,6 +134,7 @@ mod gate {
         "KeepAndDelete",
         "KeepInPlace",
         "RequireSecondFactor",
+        "RecordInstaller",
         "RestartServer",
         "RollbackTo",
         "StartBaseline",
