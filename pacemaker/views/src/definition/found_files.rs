@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use common::application::image::VOLUMES;
 use common::application::keep::{self, KeptPath};
-use common::application::written::{DISPOSABLE_PATHS, UNLINKABLE_NOTE, WrittenData};
+use common::application::written::{DISPOSABLE_PATHS, UNLINKABLE_NOTE, WrittenData, path_argument};
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::text::shell_word;
 use common::time::Timestamp;
@@ -20,7 +20,6 @@ use pacemaker_core::lookups::{kept_paths, previews};
 use pacemaker_core::records::applications::{Application, Version};
 
 use crate::data::backups::nightly::{FIRST_BACKUP_AFTER, is_backup_near};
-use crate::definition::risks::argument;
 use crate::kept_paths::written::WrittenFilesRule;
 
 /// The instances whose nodes are asked about written files before a backup.
@@ -195,7 +194,7 @@ impl Deletion<'_> {
             "Files are only kept when their instance starts, so start the application, or scale it up, first."
                 .to_owned()
         } else {
-            let arguments = Vec::from_iter(paths.iter().map(|path| argument(path)));
+            let arguments = Vec::from_iter(paths.iter().map(|path| path_argument(path)));
             format!(
                 "They are not safe to keep automatically; `pm keep {application} {}` keeps them.",
                 arguments.join(" ")
