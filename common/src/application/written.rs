@@ -46,6 +46,9 @@ pub struct WrittenData {
     /// Some new files from after the start that look neither like data nor like a cache.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unrecognized: Vec<String>,
+    /// The databases and keys that cannot be kept, because their copy does not fit on the disk.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub too_large: Vec<KeptPath>,
 }
 
 impl WrittenData {
@@ -54,10 +57,13 @@ impl WrittenData {
         self.unlinkable.iter().any(|file| file.to_string() == path)
     }
 
-    /// True if a new instance may be unable to make the files at a path again.
-    pub fn may_have_data_at(&self, path: &str) -> bool {
-        self.irreplaceable.iter().any(|data| data.path().starts_with(path))
-            || self.unrecognized.iter().any(|file| Path::new(file).starts_with(path))
+    /// The paths at or below `path` whose files a new instance may be unable to make again.
+    pub fn possible_data_at(&self, path: &str) -> Vec<String> {
+        let irreplaceable = self.irreplaceable.iter().map(|data| data.path().display().to_string());
+        irreplaceable
+            .chain(self.unrecognized.iter().cloned())
+            .filter(|data| Path::new(data).starts_with(path))
+            .collect()
     }
 }
 

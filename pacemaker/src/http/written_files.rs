@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::api::ProblemCode;
 use common::api::comparison::Difference;
-use common::application::keep::COST_NOTICE;
+use common::application::keep::{COST_NOTICE, FILE_VERSIONS, FileVersion};
 use common::application::written::{FILES_NOT_KEPT, NOTICE_HEADER};
 use common::digest::Digest;
 use common::id::JobId;
@@ -18,9 +18,10 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_views::definition::baseline::apply_next;
 use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
+use serde_json::json;
 use tokio::time::timeout;
 
-use self::search::{search_instances, written_data};
+use self::search::{ask, search_instances, written_data};
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::comparison::{is_dry_run, is_try_out, set_question};
@@ -90,7 +91,13 @@ async fn decide(api: &Api, change: &CheckedChange<'_>) -> FileDecision {
         requests.push(written_data(api, id, node));
     }
     let responses = join_all(requests).await;
-    let written: WrittenByInstance = ids.into_iter().zip(responses).collect();
+    let mut written: WrittenByInstance = ids.into_iter().zip(responses).collect();
+    if let Some((node, paths)) = change.pending_carry_over() {
+        let body = json!([change.application_id(), paths]);
+        // If the node does not answer, the final backup of its kept paths fails too.
+        let files: Vec<FileVersion> = ask(api, node, FILE_VERSIONS, &body).await.unwrap_or_default();
+        change.add_uncarried(&mut written, &files);
+    }
     if !change.needs_search(&written) {
         return FileDecision::Continue;
     }
@@ -102,7 +109,9 @@ async fn decide(api: &Api, change: &CheckedChange<'_>) -> FileDecision {
 fn first_question(decisions: &[FileDecision]) -> Option<&Difference> {
     decisions.iter().find_map(|decision| match decision {
         FileDecision::Stop(question) => Some(question),
-        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::Wait(_) => None,
+        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::KeepInPlace(_) | FileDecision::Wait(_) => {
+            None
+        }
     })
 }
 
@@ -114,7 +123,7 @@ async fn keep_first(api: &Api, decisions: Vec<FileDecision>, command: &Command) 
         let job = match decision {
             FileDecision::KeepFirst(keep) => begin_keeping(api, keep, command).await?,
             FileDecision::Wait(job) => Some(job),
-            FileDecision::Continue | FileDecision::Stop(_) => None,
+            FileDecision::Continue | FileDecision::KeepInPlace(_) | FileDecision::Stop(_) => None,
         };
         awaited = awaited.or(job);
     }

@@ -79,8 +79,21 @@ pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
 /// The paths that would keep the keys that an instance has created, and the databases that it has created or changed.
 /// Blocks.
 pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
-    let start = start_of(directory);
     let entries = searched_entries(directory);
+    if !knows_release(directory) || !has_room_for(directory, &entries) {
+        return Vec::new();
+    }
+    data_paths_among(directory, &entries)
+}
+
+/// The paths that [`data_paths`] leaves out, because their copy does not fit on the disk. Blocks.
+pub(super) fn too_large_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
+    let entries = searched_entries(directory);
+    if has_room_for(directory, &entries) { Vec::new() } else { data_paths_among(directory, &entries) }
+}
+
+fn data_paths_among(directory: &WorkDirectory, entries: &[(PathBuf, Metadata)]) -> Vec<KeptPath> {
+    let start = start_of(directory);
     let files = entries.iter().filter_map(|(path, metadata)| {
         // A reader also writes to the shared memory, and creates an empty log.
         let is_changed = is_written(directory, path, metadata, start)
@@ -92,14 +105,9 @@ pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
         let is_new_key = is_new && is_key(path, metadata);
         (is_database || is_new_key).then_some(file)
     });
-    let mut found = database_directories(directory, &entries);
+    let mut found = database_directories(directory, entries);
     found.extend(files);
-    let mut paths = covering_paths(directory, &found);
-
-    if !knows_release(directory) || !has_room_for(directory, &entries) {
-        paths.clear();
-    }
-    paths
+    covering_paths(directory, &found)
 }
 
 /// The directories of databases such as LevelDB that an instance has opened. Their records may be in files that look

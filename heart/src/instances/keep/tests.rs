@@ -328,7 +328,7 @@ fn file_is_named_for_a_directory_that_needs_a_decision_and_for_an_unknown_format
     let data = written_data(&directory, &[]);
 
     assert_eq!(data.examples, ["data/orders.json"]);
-    assert!(data.may_have_data_at("invoices"), "{data:?}");
+    assert!(!data.possible_data_at("invoices").is_empty(), "{data:?}");
 }
 
 #[test]

@@ -61,7 +61,9 @@ pub(crate) fn written_data(directory: &WorkDirectory, data_paths: &[KeptPath]) -
         }
     }
 
-    search.finish(has_room_for(directory, &entries))
+    let has_room = has_room_for(directory, &entries);
+    let too_large = if has_room { Vec::new() } else { super::databases::too_large_paths(directory) };
+    WrittenData { too_large, ..search.finish(has_room) }
 }
 
 /// A file that an instance has created or changed.
@@ -320,7 +322,7 @@ impl<'a> DataSearch<'a> {
         let examples = irreplaceable.iter().filter_map(|path| self.example_in(path.relative())).collect();
         let unrecognized = self.unrecognized.iter().filter_map(|file| self.name_of(file)).take(LISTED_MAX).collect();
 
-        WrittenData { keepable, irreplaceable, unlinkable, examples, unrecognized }
+        WrittenData { keepable, irreplaceable, unlinkable, examples, unrecognized, too_large: Vec::new() }
     }
 
     /// The first irreplaceable file below a path; none if the path is itself a file.

@@ -7,13 +7,13 @@
 //! release. Routers hold the requests meanwhile.
 
 use common::application::keep::{self, KeptPath};
-use common::id::{ApplicationId, InstanceId, NodeId, VersionNumber};
+use common::id::{ApplicationId, InstanceId, NodeId};
 use common::job::{JobKind, StepName};
 use common::plan::PlanItem;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::found_data::{SearchResult, found_data};
+use super::found_data::{FoundData, SearchResult, keepable_data};
 use crate::applications::checks::check_idle;
 use crate::applications::delete::DeleteApplication;
 use crate::jobs::lifecycle::begin_job;
@@ -106,35 +106,37 @@ const RESTART_STEPS: [StepName; 3] = [StepName::Stop, StepName::Start, StepName:
 
 /// The found files that the current release can begin to keep.
 #[derive(Debug)]
-pub struct KeepableFiles {
+struct KeepableFiles {
     /// The paths that were not kept before.
-    pub paths: Vec<KeptPath>,
+    paths: Vec<KeptPath>,
     /// The instances that have the files.
-    pub writers: Vec<InstanceId>,
+    writers: Vec<InstanceId>,
     /// The node of these instances.
-    pub node: NodeId,
+    node: NodeId,
     target: VersionTarget,
 }
 
-/// The files that [`KeepInPlace`] would keep. It leaves out the instances that do not run, because files reach a kept
+/// The data that [`KeepInPlace`] would keep. It leaves out the instances that do not run, because files reach a kept
 /// path only when an instance starts.
-pub fn keepable_files(state: &State, application: &Application, results: &[SearchResult]) -> Option<KeepableFiles> {
-    if !state.supports(Feature::FoundFilesInBackups) {
+pub fn running_data(state: &State, application: &Application, results: &[SearchResult]) -> Option<FoundData> {
+    if !state.supports(Feature::FoundFilesInBackups) || application.serves.is_some() {
         return None;
     }
 
     let current = application.current_version()?;
     let running = results.iter().filter(|(id, ..)| is_running(state, current, *id)).cloned().collect();
-    // The rules are those of a switch to a repetition of the current release.
-    let repetition = Version { number: VersionNumber(application.last_version.saturating_add(1)), ..current.clone() };
-    let found = found_data(state, application, &repetition, running)?;
+    keepable_data(state, application, current, running)
+}
+
+fn keepable_files(state: &State, application: &Application, results: &[SearchResult]) -> Option<KeepableFiles> {
+    let found = running_data(state, application, results)?;
 
     let (_, node, _) = *found.writers.first()?;
     Some(KeepableFiles {
         paths: found.paths,
         writers: found.writers.iter().map(|(id, ..)| *id).collect(),
         node,
-        target: VersionTarget::new(application.id, current.number),
+        target: VersionTarget::new(application.id, application.current?),
     })
 }
 

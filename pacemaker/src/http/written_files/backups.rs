@@ -1,43 +1,34 @@
-//! Searches an application for files that its next backup would lack. `pacemaker_views::definition::found_files`
-//! decides what becomes of them.
+//! Turns the decision about written files into the commands that precede the nightly and the final backup.
 
-use common::application::written::FILES_NOT_KEPT;
 use common::id::ApplicationId;
-use futures_util::future::{join, join_all};
-use pacemaker_core::command::Command;
-use pacemaker_views::definition::found_files::{BackupSearch, DeletionPlan, FoundFiles, keep_tonight, plan_deletion};
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, KeepAndDelete};
+use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision};
 
-use super::search::{search_instances, written_data};
+use super::{decide, refusal};
 use crate::http::Api;
-use crate::http::error::{ApiResult, Failure};
+use crate::http::error::ApiResult;
 
 /// The command that keeps an application's found files for its nightly backup; none if it has no such files.
 pub(crate) async fn nightly_keeping(api: &Api, id: ApplicationId) -> Option<Command> {
-    let search = api.read(|state| BackupSearch::of(state, id))?;
-    let results = search_instances(api, search.searched, search.rule.as_ref()).await;
-    api.read(|state| keep_tonight(state, id, results)).map(Command::KeepInPlace)
+    let state = Box::new(api.read(State::clone));
+    let change = CheckedChange::of_nightly_backup(&state, id)?;
+
+    let FileDecision::KeepInPlace(keep) = decide(api, &change).await else { return None };
+    Some(Command::KeepInPlace(keep))
 }
 
 /// The command that keeps an application's found files, and then deletes it; none if it has no such files. Refuses a
 /// deletion whose final backups would still lack files.
 pub(crate) async fn keeping_deletion(api: &Api, id: ApplicationId) -> ApiResult<Option<Command>> {
-    let Some(search) = api.read(|state| BackupSearch::of(state, id)) else {
+    let state = Box::new(api.read(State::clone));
+    let Some(change) = CheckedChange::of_deletion(&state, id) else {
         return Ok(None);
     };
 
-    let mut requests = Vec::new();
-    for (instance, node) in search.instances {
-        requests.push(async move { (instance, written_data(api, instance, node).await) });
-    }
-    let searches = search_instances(api, search.searched, search.rule.as_ref());
-    let (results, written) = join(searches, join_all(requests)).await;
-
-    match api.read(|state| plan_deletion(state, id, FoundFiles { results, written })) {
-        DeletionPlan::Delete => Ok(None),
-        DeletionPlan::KeepFirst(command) => Ok(Some(Command::KeepAndDelete(command))),
-        DeletionPlan::Refuse(reason) => {
-            let detail = format!("A decision is needed: {} Decide, and try again.", host::printable(&reason));
-            Err(Failure::conflict(FILES_NOT_KEPT, "The deletion would lose files.", detail))
-        }
+    match decide(api, &change).await {
+        FileDecision::KeepInPlace(keep) => Ok(Some(Command::KeepAndDelete(KeepAndDelete(keep)))),
+        FileDecision::Stop(question) => Err(refusal(&question)),
+        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::Wait(_) => Ok(None),
     }
 }

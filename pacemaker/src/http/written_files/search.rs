@@ -52,9 +52,9 @@ pub(super) async fn written_data(api: &Api, id: InstanceId, node: NodeId) -> Wri
     reports.usage_of(id, node).map(|usage| usage.written.clone()).unwrap_or_default()
 }
 
-/// Asks a node; none if it does not answer or has no heart.
+/// Asks a node; none if it is down, does not answer, or has no heart.
 pub(crate) async fn ask<T: DeserializeOwned>(api: &Api, node: NodeId, route: &str, body: &Value) -> Option<T> {
-    let node = api.read(|state| state.node(node).cloned())?;
+    let node = api.read(|state| if state.is_silent(node) { None } else { state.node(node).cloned() })?;
     let request = api.nodes.request(&node, Method::POST, route).ok()?;
     request.json(body).timeout(MEASURE_TIMEOUT).send().await.ok()?.json().await.ok()
 }

@@ -3,10 +3,12 @@
 //! ```text
 //! command ─► CheckedChange::of_command ─► the nodes are asked ─► decide: continue, keep first, wait, or stop
 //! ```
-//! A job that replaces instances keeps the files itself. Any other change waits for a release that keeps them.
+//! A job that replaces instances keeps the files itself. Any other change waits for a release that keeps them,
+//! except that the nightly and the final backup restart the same instances.
 //! Rollbacks, failovers and shutdowns are not checked, because they must not wait for a person. `kept_paths::set_aside`
 //! announces the files that they leave behind.
 
+mod backups;
 mod question;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +19,17 @@ use common::application::written::WrittenData;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, JobId, NodeId};
 use common::job::{JobKind, StepName};
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, Define, KeepPaths, MoveFiles, Outcome};
+use pacemaker_core::command::{Command, Define, KeepInPlace, KeepPaths, MoveFiles, Outcome};
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::deployment::found_data::{FoundData, SearchResult, keepable_data};
+use pacemaker_core::deployment::keep_in_place::running_data;
 use pacemaker_core::lookups::{kept_paths, previews, releases};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::definitions::DataSource;
 use pacemaker_core::records::instances::Instance;
 
+use self::question::DroppedFiles;
 use crate::kept_paths::written::{WrittenFilesRule, was_kept};
 
 /// What must happen to the written files before a change.
@@ -35,6 +39,8 @@ pub enum FileDecision {
     Continue,
     /// This command keeps the data, with one restart. The change follows when its job has ended.
     KeepFirst(KeepPaths),
+    /// This command keeps the data for the nightly or the final backup, without a release.
+    KeepInPlace(KeepInPlace),
     /// The change is decided again when this job has ended.
     Wait(JobId),
     /// A user must answer this question, by keeping the files or declaring them disposable.
@@ -57,6 +63,16 @@ enum Danger {
     Publication,
     /// Another release gets a share of the visitors. Releases that keep files cannot run side by side.
     SharedTraffic,
+    /// The application is deleted, and its final backups have only the files that it keeps.
+    Deletion,
+    /// The nightly backup would lack the files. Nothing is dropped, so there is never a question.
+    NightlyBackup,
+}
+
+impl Danger {
+    const fn is_backup(self) -> bool {
+        matches!(self, Self::Deletion | Self::NightlyBackup)
+    }
 }
 
 /// A change of one application that needs a decision about the files that it does not keep.
@@ -211,12 +227,21 @@ impl<'a> CheckedChange<'a> {
         Some(Self { state, application, current, next: current, rule, danger, affected: BTreeSet::new() })
     }
 
-    /// The instances whose files a release may keep.
-    pub fn searched_instances(&self) -> Vec<(InstanceId, NodeId)> {
-        kept_paths::last_instances(self.state, self.application, self.current, self.next)
+    /// The application that the change concerns.
+    pub const fn application_id(&self) -> ApplicationId {
+        self.application.id
     }
 
-    /// All instances that a release would replace, except those of silent nodes.
+    /// The instances whose files a release may keep. For a deletion, those on nodes that are down count too.
+    pub fn searched_instances(&self) -> Vec<(InstanceId, NodeId)> {
+        let mut instances = kept_paths::last_instances(self.state, self.application, self.current, self.next);
+        if self.danger == Danger::Deletion {
+            instances.extend(self.unreachable_instances());
+        }
+        instances
+    }
+
+    /// All instances that a release would replace. Those of silent nodes count only if they are searched.
     pub fn replaced_instances(&self) -> BTreeSet<(InstanceId, NodeId)> {
         let untouched = releases::untouched_types(self.state, self.current, self.next);
         self.state
@@ -235,31 +260,29 @@ impl<'a> CheckedChange<'a> {
     /// Decides about the files. `written` is from the replaced instances, and `results` are the databases and keys of
     /// the searched instances.
     pub fn decide(&self, written: &WrittenByInstance, results: Vec<SearchResult>) -> FileDecision {
-        let is_switch = self.danger == Danger::Switch;
-        let found = self.find_data(written, results).filter(|found| is_switch || self.should_keep_first(found));
-        if !is_switch && let Some(job) = self.awaited_job(found.as_ref()) {
+        let results = self.paths_to_keep(written, results);
+        let mut found = self.find_data(&results).filter(|found| self.endangers(found));
+        let blocked = found.take_if(|found| !self.can_keep(found));
+
+        let keeps_by_release = self.danger != Danger::Switch && !self.danger.is_backup();
+        if keeps_by_release && let Some(job) = self.awaited_job(found.as_ref()) {
             return FileDecision::Wait(job);
         }
 
-        // A release that keeps files replaces all instances, also those that the change itself would leave alone.
-        let replaces_all = is_switch || found.is_some();
-        let mut endangered = self.replaced_instances();
-        endangered.retain(|(id, _)| replaces_all || self.affected.contains(id));
-
-        let mut dropped = BTreeSet::new();
-        for (id, node) in endangered {
-            if let Some(data) = written.get(&id) {
-                dropped.extend(self.dropped_paths(data, node, found.as_ref()));
-            }
-        }
-        if !dropped.is_empty()
-            && let Some(question) = self.question(&Vec::from_iter(dropped), &Vec::from_iter(written.values()))
+        let mut dropped = self.dropped_files(written, &results, found.as_ref());
+        let blocked_paths = blocked.iter().flat_map(|blocked| &blocked.paths);
+        dropped.paths.extend(blocked_paths.map(KeptPath::to_string));
+        if !dropped.paths.is_empty()
+            && let Some(question) = self.question(&dropped, &Vec::from_iter(written.values()))
         {
             return FileDecision::Stop(question);
         }
 
         match found {
-            Some(found) if !is_switch => FileDecision::KeepFirst(self.keep_command(found)),
+            Some(found) if keeps_by_release => FileDecision::KeepFirst(self.keep_command(found)),
+            Some(found) if self.danger.is_backup() => {
+                FileDecision::KeepInPlace(KeepInPlace { application: self.application.id, results: found.writers })
+            }
             Some(_) | None => FileDecision::Continue,
         }
     }
@@ -279,23 +302,42 @@ impl<'a> CheckedChange<'a> {
         self.decide(&written, results)
     }
 
-    /// The data that the next release could keep.
-    fn find_data(&self, written: &WrittenByInstance, mut results: Vec<SearchResult>) -> Option<FoundData> {
+    /// Adds the settings and uploads to the results, and removes the disposable paths.
+    fn paths_to_keep(&self, written: &WrittenByInstance, mut results: Vec<SearchResult>) -> Vec<SearchResult> {
         let nothing = WrittenData::default();
         for (id, _, paths) in &mut results {
             let data = written.get(&*id).unwrap_or(&nothing);
             *paths = paths.take().map(|data_paths| self.rule.paths_to_keep(data_paths, data));
         }
-        keepable_data(self.state, self.application, self.next, results)
+        results
     }
 
-    /// True if the change endangers found data, and a release can keep that data now.
-    fn should_keep_first(&self, found: &FoundData) -> bool {
-        let is_endangered = match self.danger {
-            Danger::Growth | Danger::Publication => true,
+    /// The data that the next release, or a restart before a backup, could keep.
+    fn find_data(&self, results: &[SearchResult]) -> Option<FoundData> {
+        let mut reachable = results.to_vec();
+        reachable.retain(|(_, node, _)| !self.state.is_silent(*node));
+
+        if self.danger.is_backup() {
+            return running_data(self.state, self.application, &reachable);
+        }
+        keepable_data(self.state, self.application, self.next, reachable)
+    }
+
+    /// True if keeping the found data would protect it from the change.
+    fn endangers(&self, found: &FoundData) -> bool {
+        match self.danger {
+            Danger::Switch | Danger::Growth | Danger::Publication | Danger::Deletion | Danger::NightlyBackup => true,
             Danger::Removal => found.writers.iter().any(|(id, ..)| self.affected.contains(id)),
-            Danger::Switch | Danger::SharedTraffic => false,
-        };
+            Danger::SharedTraffic => false,
+        }
+    }
+
+    /// False if the change needs a release that keeps the found data, and that release would not succeed.
+    fn can_keep(&self, found: &FoundData) -> bool {
+        if self.danger == Danger::Switch || self.danger.is_backup() {
+            return true;
+        }
+
         // Files reach a kept path only when an instance starts.
         let can_start = self.application.stopped.is_none();
         // A release that has failed to keep them would fail again.
@@ -304,7 +346,7 @@ impl<'a> CheckedChange<'a> {
                 version.number > self.current.number && found.paths.iter().all(|path| path.is_in(&version.spec.keep))
             });
 
-        is_endangered && can_start && !has_failed
+        can_start && !has_failed
     }
 
     /// The job that prevents keeping the found data now, or that has begun to keep data and has yet to carry it over.
@@ -318,16 +360,74 @@ impl<'a> CheckedChange<'a> {
         (job.version_number == keeping_release).then_some(job.id)
     }
 
-    /// The irreplaceable paths of an instance on `node` that would not be kept, although no user has chosen that.
-    fn dropped_paths(&self, written: &WrittenData, node: NodeId, found: Option<&FoundData>) -> Vec<String> {
+    /// The files that the change would drop or split if it kept `found`.
+    fn dropped_files(
+        &self,
+        written: &WrittenByInstance,
+        results: &[SearchResult],
+        found: Option<&FoundData>,
+    ) -> DroppedFiles {
+        let mut dropped = DroppedFiles::default();
+        if self.danger == Danger::NightlyBackup {
+            return dropped;
+        }
+
+        // A release that keeps files replaces all instances, also those that the change itself would leave alone.
+        let affects_all = matches!(self.danger, Danger::Switch | Danger::Deletion) || found.is_some();
+        let mut endangered = self.replaced_instances();
+        endangered.retain(|(id, _)| affects_all || self.affected.contains(id));
+
+        for (id, node) in endangered {
+            let valuable = self.valuable_paths((id, node), written, results);
+            let paths = self.dropped_paths(&valuable, node, found);
+            if self.danger == Danger::Deletion && !paths.is_empty() {
+                dropped.is_node_down |= self.state.is_silent(node);
+                dropped.needs_start |= !self.can_restart(id, node);
+            }
+            dropped.paths.extend(paths);
+        }
+
+        if self.danger == Danger::Deletion {
+            let uncarried = self.uncarried_paths(written);
+            dropped.needs_start |= !uncarried.is_empty();
+            dropped.paths.extend(uncarried);
+        }
+        dropped
+    }
+
+    /// The paths of an instance that the change must not drop: its irreplaceable data, and the data that would be kept
+    /// if the disk had room for it, or if the instance could restart before a deletion.
+    fn valuable_paths(
+        &self,
+        (id, node): (InstanceId, NodeId),
+        written: &WrittenByInstance,
+        results: &[SearchResult],
+    ) -> Vec<KeptPath> {
+        let mut paths = Vec::new();
+        if let Some(data) = written.get(&id) {
+            paths.extend_from_slice(&data.irreplaceable);
+            // Another release makes again what its start has made, and a full disk must not block a fix.
+            if !matches!(self.danger, Danger::Switch | Danger::SharedTraffic) {
+                paths.extend_from_slice(&data.too_large);
+            }
+        }
+
+        if self.danger == Danger::Deletion && !self.can_restart(id, node) {
+            let own_results = results.iter().filter(|(writer, ..)| *writer == id);
+            paths.extend(own_results.flat_map(|(.., keepable)| keepable).flatten().cloned());
+        }
+        paths
+    }
+
+    /// The valuable paths of an instance on `node` that would not be kept, although no user has chosen that.
+    fn dropped_paths(&self, valuable: &[KeptPath], node: NodeId, found: Option<&FoundData>) -> Vec<String> {
         // Only the files on one node are carried over.
         let found_here = found.filter(|found| found.writers.iter().any(|(_, writer_node, _)| *writer_node == node));
         let is_decided = |path: &str| {
             was_kept(self.application, path) || self.next.spec.persists(path) || self.rule.is_disposable(path)
         };
 
-        written
-            .irreplaceable
+        valuable
             .iter()
             .filter(|path| found_here.is_none_or(|found| !path.is_in(&found.paths)))
             .map(KeptPath::to_string)

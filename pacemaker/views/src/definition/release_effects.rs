@@ -167,8 +167,11 @@ impl ReleaseChange<'_> {
                 } else if is_lost(&files.path) {
                     let bytes = lost_bytes.entry(&files.path).or_default();
                     *bytes = bytes.saturating_add(files.bytes);
-                    has_data |= usage.is_some_and(|usage| usage.written.may_have_data_at(&files.path))
-                        && !was_kept(application, &files.path);
+                    // A directory is listed as a whole, even if all of its data is going to be kept.
+                    let data = usage.map(|usage| usage.written.possible_data_at(&files.path)).unwrap_or_default();
+                    has_data |= data.iter().any(|path| {
+                        is_lost(path.as_str()) && !next.spec.persists(path) && !was_kept(application, path)
+                    });
                 }
                 if usage.is_some_and(|usage| usage.written.is_unlinkable(&files.path)) {
                     unlinkable.insert(&files.path);

@@ -158,6 +158,7 @@ pub fn respecting_files(state: &State, command: Autoscale, reports: &NodeReports
     match change.map_or(FileDecision::Continue, |change| change.decide_from_reports(reports)) {
         FileDecision::Continue => Some(Command::Autoscale(command)),
         FileDecision::KeepFirst(keep) => Some(Command::KeepPaths(keep)),
+        FileDecision::KeepInPlace(keep) => Some(Command::KeepInPlace(keep)),
         FileDecision::Wait(_) => None,
         FileDecision::Stop(_) => {
             let application = state.applications().get(&command.application)?;

@@ -4,13 +4,12 @@ use common::application::keep::{self, KeptPath};
 use common::application::written::{DISPOSABLE_PATHS, WrittenData};
 use common::job::{JobState, StepName};
 use common::time::Span;
-use pacemaker_core::command::{AbortJob, Command, DeleteApplication, RejectionCode};
+use pacemaker_core::command::{AbortJob, Command, DeleteApplication, KeepAndDelete, RejectionCode};
 use pacemaker_core::data::backups;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::data::backups::nightly::due_nightly;
-use pacemaker_views::definition::found_files::{
-    BackupSearch, DeletionPlan, FoundFiles, due_tonight, keep_tonight, plan_deletion,
-};
+use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
+use pacemaker_views::definition::found_files::due_tonight;
 
 use super::{
     DEFAULT, application, begin, definition, finish, manifest, processes, requests, run, serve_until, world_with,
@@ -27,32 +26,32 @@ fn cluster() -> World {
     world_with(&manifest("", "", ""))
 }
 
-/// The answers of the nodes if `web` has written files that are safe to keep, and others that are not.
-fn found(world: &World, safe: &[&str], others: &[&str]) -> FoundFiles {
-    let search = BackupSearch::of(&world.state, application(world, DEFAULT).id).unwrap();
-    let (web, node) = search.searched[0];
+/// The decision if `web` has written files that are safe to keep, and others that are not.
+fn decide(change: &CheckedChange<'_>, safe: &[&str], others: &[&str]) -> FileDecision {
+    let (web, node) = change.searched_instances()[0];
 
     let written = WrittenData { irreplaceable: paths(&[safe, others].concat()), ..WrittenData::default() };
-    FoundFiles { results: vec![(web, node, Some(paths(safe)))], written: vec![(web, written)] }
+    change.decide(&WrittenByInstance::from([(web, written)]), vec![(web, node, Some(paths(safe)))])
 }
 
-fn plan(world: &World, safe: &[&str], others: &[&str]) -> DeletionPlan {
-    plan_deletion(&world.state, application(world, DEFAULT).id, found(world, safe, others))
+fn plan(world: &World, safe: &[&str], others: &[&str]) -> FileDecision {
+    decide(&CheckedChange::of_deletion(&world.state, application(world, DEFAULT).id).unwrap(), safe, others)
 }
 
 fn deletion(world: &World) -> Command {
-    let DeletionPlan::KeepFirst(command) = plan(world, &DATA, &[]) else { panic!("the files are not kept") };
-    Command::KeepAndDelete(command)
+    let FileDecision::KeepInPlace(keep) = plan(world, &DATA, &[]) else { panic!("the files are not kept") };
+    Command::KeepAndDelete(KeepAndDelete(keep))
 }
 
 fn refusal(world: &World, safe: &[&str], others: &[&str]) -> String {
-    let DeletionPlan::Refuse(reason) = plan(world, safe, others) else { panic!("the deletion is not refused") };
-    reason
+    let FileDecision::Stop(question) = plan(world, safe, others) else { panic!("the deletion is not refused") };
+    question.text
 }
 
 fn nightly_keeping(world: &World) -> Command {
-    let results = found(world, &DATA, &[]).results;
-    Command::KeepInPlace(keep_tonight(&world.state, application(world, DEFAULT).id, results).unwrap())
+    let change = CheckedChange::of_nightly_backup(&world.state, application(world, DEFAULT).id).unwrap();
+    let FileDecision::KeepInPlace(keep) = decide(&change, &DATA, &["settings.ini"]) else { panic!("nothing is kept") };
+    Command::KeepInPlace(keep)
 }
 
 /// True if the live processes have been told to carry the files over.
@@ -118,8 +117,8 @@ fn deletion_stops_for_a_file_that_is_not_safe_to_keep_until_it_is_disposable() {
     run(&mut world, |_| Ok(requests::env(DEFAULT, DISPOSABLE_PATHS, Some(value))));
 
     assert!(reason.contains("`pm keep hello settings.ini`") && !reason.contains("uploads"), "{reason}");
-    assert!(matches!(plan(&world, &DATA, &["settings.ini"]), DeletionPlan::KeepFirst(_)));
-    assert_eq!(plan(&world, &[], &["settings.ini"]), DeletionPlan::Delete);
+    assert!(matches!(plan(&world, &DATA, &["settings.ini"]), FileDecision::KeepInPlace(_)));
+    assert_eq!(plan(&world, &[], &["settings.ini"]), FileDecision::Continue);
 }
 
 #[test]
@@ -131,7 +130,26 @@ fn stopped_application_is_deleted_only_if_it_has_no_found_files() {
 
     assert!(refusal(&world, &DATA, &[]).contains("start the application"));
     assert_eq!(world.apply(&outdated).unwrap_err().code, RejectionCode::Stale);
-    assert_eq!(plan(&world, &[], &[]), DeletionPlan::Delete);
+    assert_eq!(plan(&world, &[], &[]), FileDecision::Continue);
+}
+
+#[test]
+fn unchanged_database_that_cannot_be_kept_first_stops_scaling() {
+    let running = cluster();
+    let mut stopped = cluster();
+    run(&mut stopped, |world| Ok(requests::stop(world, DEFAULT)));
+    let database = paths(&["db.sqlite3"]);
+
+    for (world, keepable, too_large) in [(&stopped, database.clone(), Vec::new()), (&running, Vec::new(), database)] {
+        let quantities = [("web".parse().unwrap(), 2)].into();
+        let change = CheckedChange::of_scaling(&world.state, application(world, DEFAULT).id, &quantities).unwrap();
+        let (web, node) = change.searched_instances()[0];
+        let written = WrittenByInstance::from([(web, WrittenData { too_large, ..WrittenData::default() })]);
+
+        let decision = change.decide(&written, vec![(web, node, Some(keepable))]);
+
+        assert!(matches!(decision, FileDecision::Stop(_)), "{decision:?}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The question about the files that a change would drop, with the two commands that answer it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use common::api::comparison::{Difference, Part, Risk};
@@ -11,16 +12,35 @@ use pacemaker_core::records::users::Scope;
 
 use super::{CheckedChange, Danger};
 
+/// The files that a change would drop or split.
+#[derive(Debug, Default)]
+pub(super) struct DroppedFiles {
+    pub(super) paths: BTreeSet<String>,
+    /// True if a deletion cannot keep some of them, because their node is down.
+    pub(super) is_node_down: bool,
+    /// True if a deletion cannot keep some of them before an instance has started.
+    pub(super) needs_start: bool,
+}
+
 impl CheckedChange<'_> {
-    /// The question about the `dropped` paths, which are among the `written` data.
-    pub(super) fn question(&self, dropped: &[String], written: &[&WrittenData]) -> Option<Difference> {
+    /// The question about the dropped `files`, which are among the `written` data.
+    pub(super) fn question(&self, files: &DroppedFiles, written: &[&WrittenData]) -> Option<Difference> {
+        let dropped = Vec::from_iter(files.paths.iter().cloned());
+        let keeping = if files.is_node_down {
+            "The node with the files is down, so they can only be kept when it is back.".to_owned()
+        } else if files.needs_start {
+            "Files are only kept when their instance starts, so start the application, or scale it up, first."
+                .to_owned()
+        } else {
+            self.describe_keeping(&dropped, written)
+        };
+
         let paths: Vec<String> = dropped.iter().map(|path| describe_path(path, written)).collect();
         let text = format!(
-            "the application has written to {}, {}. {} {}",
+            "the application has written to {}, {}. {keeping} {}",
             paths.join(", "),
             self.describe_danger(),
-            self.describe_keeping(dropped, written),
-            self.describe_dropping(dropped)
+            self.describe_dropping(&dropped)
         );
 
         let (workspace, application) = scopes::scope_names(self.state, Scope::Application(self.application.id));
@@ -41,6 +61,9 @@ impl CheckedChange<'_> {
             Danger::Removal => "which cannot be kept automatically, so it would be lost with its instance",
             Danger::Publication => "which cannot be kept automatically, so the copy would not get it",
             Danger::SharedTraffic => "which is not kept, so the visitors of the other release would not see it",
+            Danger::Deletion | Danger::NightlyBackup => {
+                "which cannot be kept automatically, so no backup would have it"
+            }
         }
     }
 
@@ -69,9 +92,14 @@ impl CheckedChange<'_> {
     fn describe_dropping(&self, dropped: &[String]) -> String {
         let application = self.state.application_argument(self.application.id);
         let disposable = shell_word(&self.rule.disposable_with(dropped));
+        let without_backup = if self.danger == Danger::Deletion {
+            format!(" `pm app delete {application} --no-backup` deletes the application without any final backup.")
+        } else {
+            String::new()
+        };
         format!(
             "`pm env set {application} {DISPOSABLE_PATHS}={disposable}` drops the files, immediately and in every \
-             later change."
+             later change.{without_backup}"
         )
     }
 }
