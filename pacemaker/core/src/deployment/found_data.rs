@@ -9,6 +9,7 @@ use common::plan::PlanItem;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::bind_to_written_files;
+use crate::data::backups::releases::await_found_files;
 use crate::job_steps;
 use crate::jobs::lifecycle::touch_job;
 use crate::jobs::story;
@@ -50,8 +51,10 @@ impl LogCommand for KeepFoundData {
             story::add_findings(change, self.job, &[PlanItem::warning(text)]);
         }
 
-        keep_found_data(change, self);
-        job_steps::begin_step(change, self.job, step);
+        let awaits_backup = keep_found_data(change, self).is_some() && await_found_files(change, self.job);
+        if !awaits_backup {
+            job_steps::begin_step(change, self.job, step);
+        }
         touch_job(change, self.job);
         Ok(Outcome::Done)
     }

@@ -36,14 +36,19 @@ pub fn awaited_restore<'a>(state: &'a State, application: &'a Application) -> Op
 
 /// True while an application's job must not run its release commands, because the data may need a backup first.
 pub fn awaits_backup(state: &State, application: &Application) -> bool {
+    let progress = state.running_job(application).and_then(|record| record.backup.as_ref());
+    !matches!(progress, Some(ReleaseBackup::Ended { .. })) && needs_backup(state, application)
+}
+
+/// True if an application's job is about to run release commands that may damage data.
+pub(crate) fn needs_backup(state: &State, application: &Application) -> bool {
     let Some(record) = state.running_job(application) else { return false };
     let Some(current) = application.current_version() else { return false };
     let Some(next) = application.versions.get(&record.job.version_number) else { return false };
 
     let has_begun = record.job.steps.iter().any(|step| step.name == StepName::Release && step.started.is_some());
-    let has_ended = matches!(record.backup, Some(ReleaseBackup::Ended { .. }));
     let is_about_to_migrate = record.step() == Some(StepName::Release) && !has_begun && !next.is_released;
-    if !is_about_to_migrate || has_ended || !state.supports(Feature::ReleaseBackups) {
+    if !is_about_to_migrate || !state.supports(Feature::ReleaseBackups) {
         return false;
     }
 

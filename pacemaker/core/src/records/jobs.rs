@@ -52,6 +52,8 @@ pub struct JobRecord {
 pub enum ReleaseBackup {
     /// The request has asked to go without them.
     Declined,
+    /// The job has found files, and the current release restarts to move them to the kept paths, which backups read.
+    CarryingOver,
     /// They are being made.
     Ordered {
         /// The time of the orders.

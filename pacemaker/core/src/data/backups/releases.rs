@@ -5,7 +5,8 @@
 //!       └─ no backup is needed ──────────────────────┘   or Fail
 //! ```
 //! The job waits whichever command has begun it (`lookups::migrations::awaits_backup`). The leader decides on each step
-//! (`pacemaker_views::data::backups::releases`).
+//! (`pacemaker_views::data::backups::releases`). If the job then finds files to keep, it waits once more, for their
+//! backup.
 
 use common::api::backups::BackupReason;
 use common::id::{JobId, ServiceName};
@@ -20,10 +21,12 @@ use crate::data::backups::plans::backups_mut;
 use crate::data::backups::{nightly, submit_order};
 use crate::jobs::lifecycle::{end_and_undo, touch_job};
 use crate::jobs::story;
+use crate::kept_paths::begin_carry_over;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{backups, copies, data_owners, migrations, service_kinds};
 use crate::records::applications::{Application, Version};
 use crate::records::backups::orders::{BackupOrder, OrderKind};
+use crate::records::instances::Instance;
 use crate::records::jobs::{JobRecord, ReleaseBackup};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::ServiceReference;
@@ -99,6 +102,26 @@ pub fn waiting_job(state: &State, job: JobId) -> Option<&JobRecord> {
     (application.job == Some(job) && migrations::awaits_backup(state, application)).then_some(record)
 }
 
+/// Makes a job that has just found files wait for their backup. Returns false if it needs no backup, or if no instance
+/// runs that could carry the files over.
+pub(crate) fn await_found_files(change: &mut Transition<'_>, job: JobId) -> bool {
+    let state = &*change.state;
+    let Some(target) = state.jobs.get(&job).map(JobRecord::target) else { return false };
+    let Some(application) = state.applications.get(&target.application) else { return false };
+    let has_process =
+        application.current_version().is_some_and(|current| state.instances_of(current).any(Instance::wants_process));
+    if !has_process || !migrations::needs_backup(state, application) {
+        return false;
+    }
+
+    begin_carry_over(change, target);
+    if let Some(application) = change.application(target.application) {
+        application.exclusive_owner = application.current;
+    }
+    set_progress(change, job, ReleaseBackup::CarryingOver);
+    true
+}
+
 /// The services with data that the release commands of `next` can change. For an attached service, that is its origin.
 pub fn services_at_risk(state: &State, application: &Application, next: &Version) -> Vec<ServiceReference> {
     next.spec
@@ -141,7 +164,7 @@ fn is_cache(state: &State, owner: &Application, service: &ServiceName) -> bool {
 
 fn ordered_at(record: &JobRecord) -> Option<Timestamp> {
     match record.backup.as_ref()? {
-        ReleaseBackup::Declined => None,
+        ReleaseBackup::Declined | ReleaseBackup::CarryingOver => None,
         ReleaseBackup::Ordered { at, .. } => Some(*at),
         ReleaseBackup::Ended { ordered_at } => *ordered_at,
     }

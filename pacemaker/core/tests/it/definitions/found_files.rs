@@ -1,4 +1,4 @@
-//! Files that are not kept yet reach the nightly and the final backup.
+//! Files that are not kept yet reach the nightly and the final backup, and the backup before release commands.
 
 use common::application::keep::{self, KeptPath};
 use common::application::written::{DISPOSABLE_PATHS, WrittenData};
@@ -6,6 +6,7 @@ use common::job::{JobState, StepName};
 use common::time::Span;
 use pacemaker_core::command::{AbortJob, Command, DeleteApplication, KeepAndDelete, RejectionCode};
 use pacemaker_core::data::backups;
+use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::data::backups::nightly::due_nightly;
 use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
@@ -150,6 +151,24 @@ fn unchanged_database_that_cannot_be_kept_first_stops_scaling() {
 
         assert!(matches!(decision, FileDecision::Stop(_)), "{decision:?}");
     }
+}
+
+#[test]
+fn release_commands_wait_for_a_backup_of_the_files_that_their_deployment_finds() {
+    let mut world = cluster();
+    world.orders_release_backups = true;
+    let request = requests::upload(&mut world, DEFAULT, &manifest("release: {commands: [migrate]}", "", ""));
+    let command = requests::derive_unobserved(&mut world, &request);
+
+    let job = begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| due_search(&world.state, job).is_some());
+    world.answer_searches(Some(&paths(&DATA)));
+    serve_until(&mut world, |world| !backups::pending_orders(&world.state).is_empty());
+
+    let has_migrated = world.job(job).steps.iter().any(|step| step.name == StepName::Release && step.started.is_some());
+    assert!(!has_migrated && has_carried_over(&world));
+    assert_eq!(backups::pending_orders(&world.state)[0].service.as_str(), keep::SERVICE);
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }
 
 #[test]

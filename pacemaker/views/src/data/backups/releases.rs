@@ -2,6 +2,8 @@
 
 use common::api::backups::BackupReason;
 use common::api::data_copies::CopyKind;
+use common::application::image::VOLUMES;
+use common::application::keep;
 use common::id::JobId;
 use common::manifest::declines_backups;
 use common::plan::PlanItem;
@@ -11,6 +13,7 @@ use pacemaker_core::command::StepReleaseBackup;
 use pacemaker_core::data::archives::recovery::archive_view;
 use pacemaker_core::data::backups::releases::{ReleaseBackupStep, is_ready, services_at_risk, waiting_job};
 use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::instances::progress::is_type_settled;
 use pacemaker_core::job_steps::StepContext;
 use pacemaker_core::lookups::{copies, migrations};
 use pacemaker_core::records::applications::Application;
@@ -40,6 +43,7 @@ pub fn next_step(state: &State, job: JobId, now: Timestamp) -> Option<StepReleas
     let context = StepContext::of(state, waiting_job(state, job)?)?;
     let (step, findings) = match &context.record.backup {
         None => choose_backups(&context, now)?,
+        Some(ReleaseBackup::CarryingOver) => (back_up_found_files(&context)?, Vec::new()),
         Some(ReleaseBackup::Ordered { at, services }) => check_backups(&context, *at, services)?,
         Some(ReleaseBackup::Declined | ReleaseBackup::Ended { .. }) => (ReleaseBackupStep::Continue, Vec::new()),
     };
@@ -85,6 +89,26 @@ fn choose_backups(context: &StepContext<'_>, now: Timestamp) -> Option<(ReleaseB
 
     let are_ready = services.iter().all(|origin| is_ready(state, origin));
     are_ready.then_some((ReleaseBackupStep::Order(services), findings))
+}
+
+/// Orders the backup of the kept paths once the found files are in them. No earlier backup has these files.
+fn back_up_found_files(context: &StepContext<'_>) -> Option<ReleaseBackupStep> {
+    let mut stores = services_at_risk(context.state, context.application, context.version);
+    stores.retain(|origin| {
+        origin.application == context.application.id && [keep::SERVICE, VOLUMES].contains(&origin.service.as_str())
+    });
+    if stores.is_empty() || declines_backups(&context.version.manifest) {
+        return Some(ReleaseBackupStep::Continue);
+    }
+
+    // Files reach a kept path when an instance starts, even if its process then fails.
+    let application = context.application;
+    let current = application.current_version()?;
+    let has_restarted = application.carry_over.stopping.is_empty()
+        && current.types().all(|spec| is_type_settled(context.state, application, current, spec));
+
+    let are_ready = has_restarted && stores.iter().all(|origin| is_ready(context.state, origin));
+    are_ready.then_some(ReleaseBackupStep::Order(stores))
 }
 
 /// The last usable backup of a service, if it is recent, and took too long to make another one now.
