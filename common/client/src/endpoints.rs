@@ -143,8 +143,20 @@ impl Client {
     where
         P: Names + Send,
     {
+        self.stream_at(endpoint, endpoint.path_to(&names), input).await
+    }
+
+    /// Like [`Self::stream`], for a path that may end with a query.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn stream_at<P, Q, B, A>(
+        &self,
+        endpoint: &Endpoint<P, Q, B, A>,
+        path: String,
+        input: Option<Input>,
+    ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<P, Q, B, A>, Error> {
         let action = endpoint.action;
-        let path = endpoint.path_to(&names);
         let method = method(endpoint);
         let response = match input {
             Some(input) => {

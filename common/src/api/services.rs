@@ -61,11 +61,19 @@ pub const EXPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Octets> = 
 .long_running()
 .role(UserRole::Developer);
 
-/// Import the keys of an export from [`EXPORT`] into a Redis.
-pub const IMPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, Octets, ()> = Endpoint::post(
+/// The query of [`IMPORT`].
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportQuery {
+    /// If `true`, the cluster does not make a backup first.
+    #[serde(default)]
+    pub no_backup: bool,
+}
+
+/// Import the keys of an export from [`EXPORT`] into a Redis, after a backup that is kept for a week.
+pub const IMPORT: Endpoint<(ApplicationId, ServiceName), ImportQuery, Octets, ()> = Endpoint::post(
     "/v1/applications/{application}/services/{service}/content",
     "import into the service",
-    "Import the keys of an export into a Redis, replacing those with the same names",
+    "Back up a Redis, and import the keys of an export into it, replacing those with the same names",
 )
 .long_running()
 .without_idempotency_key()

@@ -101,8 +101,18 @@ async fn upload(
 }
 
 /// Makes the final backup of a service that is about to be deleted, and waits for it.
-pub(super) async fn final_backup(api: &Api, caller: &Caller, (application, service): Service) -> ApiResult<()> {
-    let command = backup_command(BackupReason::Deletion, (application, service.clone()));
+pub(super) async fn final_backup(api: &Api, caller: &Caller, service: Service) -> ApiResult<()> {
+    back_up_before(api, caller, BackupReason::Deletion, service).await
+}
+
+/// Makes the backup that precedes a change of a service, and waits for it.
+pub(super) async fn back_up_before(
+    api: &Api,
+    caller: &Caller,
+    occasion: BackupReason,
+    (application, service): Service,
+) -> ApiResult<()> {
+    let command = backup_command(occasion, (application, service.clone()));
     propose_as(api, caller, command).await?;
     let order = last_order(api, application, &service).order;
     wait_for_order(api, application, &service, order).await

@@ -7,10 +7,11 @@ use axum::body::Body;
 use axum::extract::{Request, State as Extracted};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
+use common::api::backups::BackupReason;
 use common::api::services::{
-    ADD, ATTACH, AttachRequest, BACK_UP, DELETE_BACKUP, DETACH, DOWNLOAD, EXPORT, IMPORT, MOVE, MoveRequest,
-    OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, REMOVE_WITHOUT_BACKUP, RESTORE, ROTATE, RestoreRequest, SIZES,
-    ServiceAdded, ServiceRequest, ServiceSize,
+    ADD, ATTACH, AttachRequest, BACK_UP, DELETE_BACKUP, DETACH, DOWNLOAD, EXPORT, IMPORT, ImportQuery, MOVE,
+    MoveRequest, OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, REMOVE_WITHOUT_BACKUP, RESTORE, ROTATE,
+    RestoreRequest, SIZES, ServiceAdded, ServiceRequest, ServiceSize,
 };
 use common::api::{JobStarted, NoQuery};
 use common::application::ServiceSpec;
@@ -36,11 +37,11 @@ use pacemaker_views::toolchains::servers;
 use crate::data;
 use crate::http::Api;
 use crate::http::authentication::Caller;
-use crate::http::backups::{copy_failed, final_backup, last_order, propose_as};
+use crate::http::backups::{back_up_before, copy_failed, final_backup, last_order, propose_as};
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::{IdempotencyKey, Path};
+use crate::http::extract::{IdempotencyKey, Path, Query};
 use crate::http::written_files::propose_checked;
 use crate::services::{self, ImportTarget, Transfer};
 
@@ -197,12 +198,24 @@ async fn import(
     Extracted(api): Extracted<Arc<Api>>,
     caller: Caller,
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
+    Query(query): Query<ImportQuery>,
     request: Request,
 ) -> ApiResult<()> {
     let transfer = Transfer::new(application, &service, &api.context).map_err(|error| copy_failed(&service, &error))?;
     if transfer.copies() != ExportedData::All {
         let reason = format!("Only the client of `{service}` can import into it: use `pm service import`.");
         return Err(Failure::bad_request("service_invalid", reason));
+    }
+
+    if !query.no_backup {
+        let backup = back_up_before(&api, &caller, BackupReason::Import, (application, service.clone())).await;
+        backup.map_err(|failure| {
+            let detail = format!(
+                "Nothing was imported, because no backup could be made: {}. To import anyway, add `?no_backup=true`.",
+                failure.detail().trim_end_matches('.')
+            );
+            Failure::conflict("backup_failed", "The backup before the import has failed.", detail)
+        })?;
     }
 
     let access = RecordTransfer { application, service: service.clone(), is_import: true };

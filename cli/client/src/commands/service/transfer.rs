@@ -136,10 +136,11 @@ pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> C
     };
 
     let action = format!("import into `{}` of `{}`", service.name, application.name);
-    let names = (application.id, service.name.clone());
+    // `back_up_first` has made the backup, unless the user has declined it.
+    let path = format!("{}?no_backup=true", IMPORT.path_to(&(application.id, service.name.clone())));
     let input = Some(stream_of(io::stdin()));
     // An import has no output, so the response is not read.
-    let _response = connection.client.stream(&IMPORT, names, input).await.map_err(connection.failed(action))?;
+    let _response = connection.client.stream_at(&IMPORT, path, input).await.map_err(connection.failed(action))?;
     report_success();
     Ok(())
 }
