@@ -228,10 +228,16 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<A::Value> {
-        let consent = self.confirm(endpoint, names.clone(), body, action).await?;
-        let key = idempotency_key()?;
-        let response = self.client.change_with_consent(endpoint, names, body, &key, &consent).await;
-        response.map_err(self.failed(action))
+        loop {
+            let consent = self.confirm(endpoint, names.clone(), body, action).await?;
+            let key = idempotency_key()?;
+            let response = self.client.change_with_consent(endpoint, names.clone(), body, &key, &consent).await;
+            match response.map_err(self.failed(action)) {
+                // The cluster has kept written files first, and the change now has other effects.
+                Err(error) if error.code == ProblemCode::FilesPending => {}
+                result => return result,
+            }
+        }
     }
 
     /// Fails if the workspace does not exist, because a misspelled workspace would look like an empty workspace.

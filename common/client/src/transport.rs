@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use common::api::cluster::READY;
 use common::api::protection::RETURN_POINT;
-use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, WATCH_SECONDS};
+use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, ProblemCode, WATCH_SECONDS};
 use common::application::written::NOTICE_HEADER;
 use common::protocol::ProtocolVersion;
 use host::Backoff;
@@ -403,6 +403,7 @@ impl Transport {
             request
         };
 
+        let mut files_pending = None;
         let response = loop {
             let response = self.send(action, method.clone(), path, policy, build).await?;
             // A conflict with `Retry-After` means that the pacemaker has waited a moment for the backups of a protected
@@ -412,8 +413,18 @@ impl Transport {
             if !should_retry {
                 break response;
             }
+            if response.headers().contains_key(NOTICE_HEADER) {
+                files_pending = Some(response);
+            }
         };
-        accept(action, response).await
+
+        // Keeping the files may have outdated the comparison. The earlier refusal tells the caller to begin again.
+        let is_stale =
+            |error: &Error| error.problem().is_some_and(|problem| problem.code == ProblemCode::ComparisonStale);
+        match (accept(action, response).await, files_pending) {
+            (Err(error), Some(pending)) if is_stale(&error) => accept(action, pending).await,
+            (result, _) => result,
+        }
     }
 
     /// Sends a report as JSON. Tries only one round, because a newer report will soon replace it.

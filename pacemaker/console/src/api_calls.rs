@@ -286,13 +286,14 @@ impl Visitor {
         B: Form<Value: Serialize>,
         A: ReadableResponse,
     {
-        let confirms = if endpoint.is_compared {
+        let mut confirms = if endpoint.is_compared {
             self.require_consent(self.json_request(endpoint, &names, body)?).await?
         } else {
             None
         };
 
         let deadline = Instant::now() + RETURN_POINT_TIMEOUT;
+        let mut has_kept_files = false;
         loop {
             let mut request = self.json_request(endpoint, &names, body)?;
             if let Some(id) = &confirms {
@@ -303,7 +304,15 @@ impl Visitor {
                 Err(Refusal(problem))
                     if (problem.code == ProblemCode::ReturnPointPending
                         || problem.code == ProblemCode::FilesPending)
-                        && Instant::now() < deadline => {}
+                        && Instant::now() < deadline =>
+                {
+                    has_kept_files |= problem.code == ProblemCode::FilesPending;
+                }
+                // Keeping the files has changed the effects, so the visitor is asked again if they have a warning.
+                Err(Refusal(problem)) if has_kept_files && problem.code == ProblemCode::ComparisonStale => {
+                    has_kept_files = false;
+                    confirms = self.require_consent(self.json_request(endpoint, &names, body)?).await?;
+                }
                 outcome => {
                     let (_, response_body) = outcome?;
                     return read::<A>(&response_body);

@@ -17,7 +17,7 @@ use http::header::RETRY_AFTER;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_views::definition::baseline::apply_next;
-use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
+use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance, awaited_keeping};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -52,6 +52,11 @@ pub(super) async fn propose_checked(api: &Api, command: Command) -> ApiResult<Ou
     if !is_dry_run() {
         // The job that keeps the files may have begun a moment ago, through another pacemaker.
         api.catch_up().await;
+    }
+
+    // This also applies to a dry run, because a repeated request is tried on a copy first.
+    if let Some(job) = api.read(|state| awaited_keeping(state, &command)) {
+        return Err(wait_briefly(api, job).await);
     }
 
     let decisions = Box::pin(decide_all(api, &command)).await;
@@ -128,10 +133,14 @@ async fn keep_first(api: &Api, decisions: Vec<FileDecision>, command: &Command) 
         awaited = awaited.or(job);
     }
     let Some(job) = awaited else { return Ok(()) };
+    Err(wait_briefly(api, job).await)
+}
 
+/// Waits a moment for a job that keeps files, and returns the refusal that makes the client repeat its request.
+async fn wait_briefly(api: &Api, job: JobId) -> Failure {
     let has_ended = |state: &State| state.job(job).is_none_or(|job| job.state.is_final()).then_some(());
     timeout(KEEPING_WAIT, api.replica.wait_for(has_ended)).await.unwrap_or_default();
-    Err(pending(job))
+    pending(job)
 }
 
 /// Keeps paths in the name of the author of `cause`.

@@ -355,9 +355,7 @@ impl<'a> CheckedChange<'a> {
             return self.application.busy_with();
         }
 
-        let (keeping_release, _) = self.application.carry_over.preferred?;
-        let job = &self.state.running_job(self.application)?.job;
-        (job.version_number == keeping_release).then_some(job.id)
+        keeping_job(self.state, self.application)
     }
 
     /// The files that the change would drop or split if it kept `found`.
@@ -446,4 +444,25 @@ impl<'a> CheckedChange<'a> {
             from: writer.map(|(id, _)| id),
         }
     }
+}
+
+/// The job that keeps files before a move or a publication, which would be refused because the application is busy.
+pub fn awaited_keeping(state: &State, command: &Command) -> Option<JobId> {
+    let id = if let Command::Once(once) = command {
+        return awaited_keeping(state, &once.command);
+    } else if let Command::MoveFiles(moved) = command {
+        moved.application
+    } else if let Command::Define(Define { operation: Operation::Transfer(DataSource::Published(id)), .. }) = command {
+        *id
+    } else {
+        return None;
+    };
+    keeping_job(state, state.applications().get(&id)?)
+}
+
+/// The job that has begun to keep data, and has yet to carry it over.
+fn keeping_job(state: &State, application: &Application) -> Option<JobId> {
+    let (keeping_release, _) = application.carry_over.preferred?;
+    let job = &state.running_job(application)?.job;
+    (job.version_number == keeping_release).then_some(job.id)
 }
