@@ -158,7 +158,7 @@ fn release_commands_wait_for_a_backup_of_the_files_that_their_deployment_finds()
     let mut world = cluster();
     world.orders_release_backups = true;
     let request = requests::upload(&mut world, DEFAULT, &manifest("release: {commands: [migrate]}", "", ""));
-    let command = requests::derive_unobserved(&mut world, &request);
+    let command = requests::derive_unobserved(&world, &request);
 
     let job = begin(&mut world, &command, Behaviour::Good);
     serve_until(&mut world, |world| due_search(&world.state, job).is_some());
