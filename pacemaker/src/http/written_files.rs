@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::api::ProblemCode;
 use common::api::comparison::Difference;
-use common::application::keep::COST_NOTICE;
+use common::application::keep::{COST_NOTICE, FILE_VERSIONS, FileVersion};
 use common::application::written::{FILES_NOT_KEPT, NOTICE_HEADER};
 use common::digest::Digest;
 use common::id::JobId;
@@ -17,10 +17,11 @@ use http::header::RETRY_AFTER;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_views::definition::baseline::apply_next;
-use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
+use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance, awaited_keeping};
+use serde_json::json;
 use tokio::time::timeout;
 
-use self::search::{search_instances, written_data};
+use self::search::{ask, search_instances, written_data};
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::comparison::{is_dry_run, is_try_out, set_question};
@@ -51,6 +52,11 @@ pub(super) async fn propose_checked(api: &Api, command: Command) -> ApiResult<Ou
     if !is_dry_run() {
         // The job that keeps the files may have begun a moment ago, through another pacemaker.
         api.catch_up().await;
+    }
+
+    // This also applies to a dry run, because a repeated request is tried on a copy first.
+    if let Some(job) = api.read(|state| awaited_keeping(state, &command)) {
+        return Err(wait_briefly(api, job).await);
     }
 
     let decisions = Box::pin(decide_all(api, &command)).await;
@@ -90,7 +96,13 @@ async fn decide(api: &Api, change: &CheckedChange<'_>) -> FileDecision {
         requests.push(written_data(api, id, node));
     }
     let responses = join_all(requests).await;
-    let written: WrittenByInstance = ids.into_iter().zip(responses).collect();
+    let mut written: WrittenByInstance = ids.into_iter().zip(responses).collect();
+    if let Some((node, paths)) = change.pending_carry_over() {
+        let body = json!([change.application_id(), paths]);
+        // If the node does not answer, the final backup of its kept paths fails too.
+        let files: Vec<FileVersion> = ask(api, node, FILE_VERSIONS, &body).await.unwrap_or_default();
+        change.add_uncarried(&mut written, &files);
+    }
     if !change.needs_search(&written) {
         return FileDecision::Continue;
     }
@@ -102,7 +114,9 @@ async fn decide(api: &Api, change: &CheckedChange<'_>) -> FileDecision {
 fn first_question(decisions: &[FileDecision]) -> Option<&Difference> {
     decisions.iter().find_map(|decision| match decision {
         FileDecision::Stop(question) => Some(question),
-        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::Wait(_) => None,
+        FileDecision::Continue | FileDecision::KeepFirst(_) | FileDecision::KeepInPlace(_) | FileDecision::Wait(_) => {
+            None
+        }
     })
 }
 
@@ -114,15 +128,19 @@ async fn keep_first(api: &Api, decisions: Vec<FileDecision>, command: &Command) 
         let job = match decision {
             FileDecision::KeepFirst(keep) => begin_keeping(api, keep, command).await?,
             FileDecision::Wait(job) => Some(job),
-            FileDecision::Continue | FileDecision::Stop(_) => None,
+            FileDecision::Continue | FileDecision::KeepInPlace(_) | FileDecision::Stop(_) => None,
         };
         awaited = awaited.or(job);
     }
     let Some(job) = awaited else { return Ok(()) };
+    Err(wait_briefly(api, job).await)
+}
 
+/// Waits a moment for a job that keeps files, and returns the refusal that makes the client repeat its request.
+async fn wait_briefly(api: &Api, job: JobId) -> Failure {
     let has_ended = |state: &State| state.job(job).is_none_or(|job| job.state.is_final()).then_some(());
     timeout(KEEPING_WAIT, api.replica.wait_for(has_ended)).await.unwrap_or_default();
-    Err(pending(job))
+    pending(job)
 }
 
 /// Keeps paths in the name of the author of `cause`.
