@@ -217,6 +217,8 @@ mod tests {
             php: None,
             mounts: Vec::new(),
             is_immutable: false,
+            kept: Vec::new(),
+            public_files: Vec::new(),
         })
         .unwrap();
         let resolve = |path| script(&root, path).map(|script| (script.file, script.rest));

@@ -104,11 +104,13 @@ fn retry_steps(state: &State, job: &Job) -> Option<Vec<NextStep>> {
         retry = format!("pm release promote {argument} {number}");
     }
     let retry = step(retry, "starts it again without a build");
-    match job.failure.as_ref()?.step {
+    let failed_step = job.failure.as_ref()?.step;
+    if failed_step == StepName::Services {
         // No command can run in a release that lacks its services.
-        StepName::Services => return Some(vec![retry]),
-        StepName::Register => run.push_str(" --no-startup"),
-        _ => {}
+        return Some(vec![retry]);
+    }
+    if failed_step == StepName::Register {
+        run.push_str(" --no-startup");
     }
 
     Some(vec![step(run + " -- sh", "enters the release"), retry])
