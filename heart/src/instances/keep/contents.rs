@@ -30,6 +30,16 @@ pub(super) fn is_guard(root: &Path, file: &Path) -> bool {
     read_start(root, file).is_some_and(|content| only_refuses(&String::from_utf8_lossy(&content)))
 }
 
+/// True for an `index.html` whose few words only keep visitors from listing its directory. Applications write one into
+/// each directory that they create.
+pub(super) fn is_placeholder_page(root: &Path, file: &Path) -> bool {
+    if !file.ends_with("index.htm") && !file.ends_with("index.html") {
+        return false;
+    }
+    let refusal = pattern!(r"(?i)^\s*(not allowed|(403 )?forbidden|access denied)[.!]?\s*$");
+    read_start(root, file).is_some_and(|content| refusal.is_match(&String::from_utf8_lossy(&content)))
+}
+
 /// True if a page has no PHP statements, except those that send headers or end the request.
 fn only_refuses(page: &str) -> bool {
     let comment = pattern!(r"(?s)/\*.*?\*/|(//|#)[^\n]*");

@@ -48,6 +48,21 @@ fn compiled_templates_are_not_advised() {
 }
 
 #[test]
+fn placeholder_pages_and_logs_are_not_advised() {
+    let root = tempfile::tempdir().unwrap();
+    let written = [
+        ("_data/combined/index.htm", "Not allowed!"),
+        ("_data/templates_c/index.htm", "Not allowed!"),
+        ("_data/logs/log_2027-01-05.txt", "started"),
+        ("pages/index.htm", "Dogs are not allowed!"),
+    ];
+    let directory = instance(root.path(), &[("index.php", "x")], &written);
+
+    assert_eq!(advice(&directory), ["pages"]);
+    assert!(written_data(&directory, &[]).irreplaceable.is_empty());
+}
+
+#[test]
 fn directory_of_a_leveldb_is_kept_whole_unless_it_is_a_cache() {
     let root = tempfile::tempdir().unwrap();
     let written = [

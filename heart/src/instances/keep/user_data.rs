@@ -16,7 +16,7 @@ use common::application::written::WrittenData;
 use package::GitIgnoreFiles;
 
 use super::advice::{Ancestor, has_only_data, is_meant_for_data, kept_path, ships_code};
-use super::contents::{is_record_in_php, read_start, uses_own_path};
+use super::contents::{is_placeholder_page, is_record_in_php, read_start, uses_own_path};
 use super::databases::{has_room_for, knows_release};
 use super::first_start::FirstStart;
 use super::generated::{is_disposable, is_generated};
@@ -50,6 +50,9 @@ pub(crate) fn written_data(directory: &WorkDirectory, data_paths: &[KeptPath]) -
     for (path, metadata) in &entries {
         // A reader of a database also writes to its shared memory.
         if !metadata.is_file() || path.to_string_lossy().ends_with("-shm") {
+            continue;
+        }
+        if is_placeholder_page(&directory.written(), path) {
             continue;
         }
 

@@ -12,6 +12,7 @@ use std::time::SystemTime;
 use common::application::keep::KeptPath;
 use rustix::fs::{Dir, OFlags};
 
+use super::contents::is_placeholder_page;
 use super::generated::{is_disposable, is_generated};
 use super::names::strip_sidecar_suffix;
 use super::record::KeepRecord;
@@ -93,6 +94,7 @@ pub(super) fn walk(
 fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata)> {
     let mut files = list_entries(directory, limit, |path| !is_disposable(directory, path));
     files.retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
+    files.retain(|(path, _)| !is_placeholder_page(&directory.written(), path));
     files
 }
 
