@@ -103,8 +103,7 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
         reveal::variables_with(application, &name, instance_type.as_ref())
     });
     let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = variables else {
-        let text = format!("There is no variable `{name}`; `pm env list` shows the names.");
-        return Err(Failure::not_found("variable_not_found", text));
+        return Err(api.read(|state| missing_variable(state, call.path, &name)));
     };
 
     let command = Command::RevealVariable(RevealVariable { application: call.path, name: name.clone() });
@@ -117,6 +116,23 @@ async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>
         .map_err(|error| Failure::internal("opening a secret", &error))?;
     let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
     Ok(RevealedVariable { name, instance_type, value })
+}
+
+/// The reason why a variable has no value. A service's variables are listed before a release gives them one.
+fn missing_variable(state: &State, id: ApplicationId, name: &VariableName) -> Failure {
+    let undeployed = state.applications().get(&id).filter(|application| application.current_or_newest().is_none());
+    let service =
+        undeployed.and_then(|application| overrides::service_variables(state, application, None).remove(name.as_str()));
+    let text = service.map_or_else(
+        || format!("There is no variable `{name}`; `pm env list` shows the names."),
+        |service| {
+            format!(
+                "`{name}` has no value yet, because the service `{service}` is only created by the first deployment. \
+                 Run `pm deploy` first."
+            )
+        },
+    );
+    Failure::not_found("variable_not_found", text)
 }
 
 /// The variables of the current release that are not settings. The variables of services count as secrets.
