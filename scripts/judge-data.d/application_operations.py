@@ -43,6 +43,9 @@ RELEASES = [
     command("POST ~/rollback", "pm rollback $application", prepare=DEPLOY, **NEW, **ORDINARY),
     command("POST ~/code-rollback", "pm rollback $application --code-only", prepare=DEPLOY, **NEW, **ORDINARY),
     command("POST ~/versions/{version}/{action}", *TRY, "pm release promote $application $release", **ORDINARY),
+    command(
+        "POST ~/versions/{version}/{action}", *TRY, "pm release promote $application $release --no-backup", **ORDINARY
+    ),
     command("POST ~/weight", *TRY, "pm release promote $application $release --weight 50%", **ORDINARY),
     command("POST /v1/settings", "pm env set $application LEVEL=debug", **ORDINARY),
     command("POST /v1/settings", "pm env import $application - <<< IMPORTED=yes", **ORDINARY),

@@ -16,6 +16,8 @@ from typing import Any
 # The longest that a command, a request or a wait may take. A deletion with its backups needs a tenth of this.
 TIMEOUT_SECONDS = 180
 POLL_SECONDS = 0.2
+# The cluster first keeps files or makes backups, and asks for the request to be repeated.
+PENDING_CODES = {"files_pending", "return_point_pending"}
 # Below the ports of outgoing connections, and apart from the default of `pm dev` and the ranges of the tests.
 FIRST_PORTS = range(6000, 10000, 200)
 
@@ -163,9 +165,14 @@ class Cluster:
 
     def request(self, line: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> Outcome:
         defaults = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        status, text = exchange(self.api_port, line, body, defaults | (headers or {}))
-        if not line.startswith("GET "):
-            self.record(f"{time.strftime('%T')} > {line}\n{status} {text[:1000]}")
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while True:
+            status, text = exchange(self.api_port, line, body, defaults | (headers or {}))
+            if not line.startswith("GET "):
+                self.record(f"{time.strftime('%T')} > {line}\n{status} {text[:1000]}")
+            if status != 409 or json_field(text, "code") not in PENDING_CODES or time.monotonic() > deadline:
+                break
+            time.sleep(POLL_SECONDS)
         return Outcome(200 <= status < 300, text, lambda: json_field(text, "code") or f"status {status}")
 
     def get(self, path: str) -> Any:

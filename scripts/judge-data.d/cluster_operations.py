@@ -17,7 +17,7 @@ from steps import (
 
 ONE_NODE = "there is only one node"
 ALONE = "`pm dev` takes no other node"
-TOKEN = '{"name": "token$n", "role": "viewer", "hash": "$session_hash"}'
+TOKEN = '{"name": "token$n", "role": "viewer", "whole_cluster": true, "hash": "$session_hash"}'
 KEY = '{"public_key": "$public_key", "user": "user$n"}'
 CERTIFICATE = '{"chain": $chain, "key": $key}'
 ADD_CHANNEL = call("POST /v1/channels", '{"kind": "webhook", "address": "$forge/$n", "scope": "cluster"}')
@@ -47,6 +47,7 @@ USERS = [
     ),
     request("POST /v1/sessions/tickets"),
     request("PUT /v1/provider", "{}"),
+    request("PUT /v1/login-policy", '{"requires_second_factor": false}'),
     request("POST /v1/tokens", TOKEN, prepare=[make_secrets]),
     command(
         "DELETE /v1/tokens/{token}",
@@ -163,6 +164,7 @@ NODES = [
     command("POST /v1/nodes/{node}/undrain", UNDRAIN),
     command("POST /v1/nodes/{node}/drain", "pm node drain $node --detach", finish=[UNDRAIN]),
     request("POST /v1/nodes/{node}/drain", finish=[UNDRAIN]),
+    request("POST /v1/nodes/{node}/stop-workers"),
     request("POST /v1/shutdowns", '{"node": $node}', finish=[restart_agent]),
 ]
 

@@ -17,7 +17,7 @@ SERVICES = [
     command("POST ~/services/{service}/password", "pm service rotate $application db"),
     command("POST ~/services/{service}/detach", DETACH),
     command("DELETE ~/services/{service}", "pm service delete $application db --yes", refusal="the service is in use"),
-    request("POST ~/services/{service}/delete-without-backup", refusal="the service is in use"),
+    request("POST ~/services/{service}/delete-without-backup"),
     command("POST ~/services/{service}/restart", "pm service restart $application db"),
     command("POST ~/services/{service}/restart", "pm service restart $application redis"),
     command(
@@ -37,7 +37,7 @@ SERVICES = [
     ),
     request("POST ~/services/{service}/takeover", refusal="there is no standby"),
     request("POST ~/services/{service}/upgrade", "{}"),
-    request("DELETE ~/services/{service}/upgrade", refusal="there was no upgrade"),
+    request("DELETE ~/services/{service}/upgrade"),
 ]
 
 BACKUPS = [
@@ -47,9 +47,11 @@ BACKUPS = [
     command("PUT ~/services/{service}/plan", "pm service backup $application db --every 12h --keep 2"),
     command(
         "DELETE ~/services/{service}/backups/{number}",
-        "pm service backup $application db --delete 1",
+        "pm service backup $application db --delete 1 --yes",
         prepare=[BACK_UP],
+        **NEW,
     ),
+    request("DELETE ~/services/{service}/backups/{number}", path={"number": "1"}, prepare=[BACK_UP]),
     request(
         "PUT ~/services/{service}/recovery", '{"to": $time}', prepare=[note_time], refusal="the archive has not begun"
     ),

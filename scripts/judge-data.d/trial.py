@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from application import NUMBERS, Application, Variant
+from application import JOBS, NUMBERS, Application, Variant
 from cluster import JudgeError, Outcome, start_cluster
 from operation import Operation
 from outside import start_buckets, start_forge
@@ -17,6 +17,8 @@ from outside import start_buckets, start_forge
 STOP_CODES = {"not_confirmed", "files_not_kept", "consent_required", "approval_required"}
 # The verbs that can bring data back. The judge runs only one printed command, and prefers them in this order.
 REMEDIES = ["app undelete", "protect", "service restore", "service create", "keep", "rollback", "start"]
+# The next steps of a job that bring data back.
+WAYS_BACK = ("pm app undelete ", "pm service restore ")
 # `pm keep` is printed for any application with files that are not kept, but only brings these stores back.
 FILE_STORES = {"SQLite", "key", "uploads"}
 
@@ -35,23 +37,37 @@ def find_remedy(output: str, losses: list[str]) -> list[str] | None:
     return next(map(shlex.split, remedies), None)
 
 
-def recover(application: Application, losses: list[str], output: str) -> Cell:
-    """Runs the command that the operation has printed. The API prints none, so its job and the status count too."""
-    remedy = (
+def remedies_of_jobs(application: Application, last_job: object) -> list[list[str]]:
+    """The ways back in the `next_steps` of the jobs after `last_job`. Each replaced service has its own."""
+    jobs = [job["id"] for job in application.cluster.get(JOBS) if job["id"] > last_job]
+    steps = [step for job in jobs for step in application.cluster.get(f"/v1/jobs/{job}").get("next_steps", [])]
+    commands = dict.fromkeys(step["command"] for step in steps)
+    remedies = [shlex.split(text)[1:] for text in commands if text.startswith(WAYS_BACK)]
+    return [remedy for remedy in remedies if application.name in remedy and "--workspace" not in remedy]
+
+
+def recover(application: Application, losses: list[str], output: str, last_job: object) -> Cell:
+    """Runs the commands that the operation's jobs name, or else one that it or the status has printed."""
+    remedies = remedies_of_jobs(application, last_job)
+    printed = (
         find_remedy(output, losses)
         or find_remedy(application.run("pm job show $job").text, losses)
         or find_remedy(application.run("pm status $application").text, losses)
     )
-    if remedy is None:
+    # A return to a point is undone as a whole, although its parts are restores.
+    if printed and (not remedies or printed[0] == "protect"):
+        remedies = [printed]
+    if not remedies:
         return Cell(f"LOST ({', '.join(losses)}); no command printed", is_fault=True)
 
-    # A person runs this command, and confirms it.
-    application.cluster.pm(remedy if "--yes" in remedy else [*remedy, "--yes"])
-    text = " ".join(word for word in remedy if word != application.name)
+    # A person runs these commands, and confirms them.
+    for remedy in remedies:
+        application.cluster.pm(remedy if "--yes" in remedy else [*remedy, "--yes"])
+    text = ", ".join(f"`pm {' '.join(word for word in remedy if word != application.name)}`" for remedy in remedies)
     remaining = application.losses()
     if remaining:
-        return Cell(f"LOST ({', '.join(remaining)}), even after `pm {text}`", is_fault=True)
-    return Cell(f"brought back by `pm {text}`")
+        return Cell(f"LOST ({', '.join(remaining)}), even after {text}", is_fault=True)
+    return Cell(f"brought back by {text}")
 
 
 def describe_failure(application: Application, operation: Operation, failure: Outcome) -> Cell:
@@ -72,6 +88,7 @@ def run_trial(application: Application, operation: Operation) -> Cell:
         application.run(step).require()
         application.wait_for_jobs()
     application.write()
+    last_job = application["job"]
 
     outcomes: list[Outcome] = []
     for step in operation.steps:
@@ -88,7 +105,7 @@ def run_trial(application: Application, operation: Operation) -> Cell:
     losses = application.losses()
     if losses:
         application.has_lost_data = True
-        cell = recover(application, losses, "\n".join(outcome.text for outcome in outcomes))
+        cell = recover(application, losses, "\n".join(outcome.text for outcome in outcomes), last_job)
 
     for step in operation.clean_up:
         application.run(step).require()
