@@ -351,6 +351,10 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
 
+        if comparison::consent::destroys_data(&declared) {
+            handler = handler.layer(axum::middleware::from_fn(comparison::consent::check_destruction));
+        }
+
         let path = declared.path;
         let policy = declared.policy();
         if policy != Policy::Free {

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Mutex;
 
+use common::api::comparison::Consent;
 use common::api::{ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery, ProblemCode};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::node::Node;
@@ -239,6 +240,18 @@ impl Connection {
                 result => return result,
             }
         }
+    }
+
+    /// Sends a request that deletes data for good. The user must have answered the verb's question, or given `--yes`.
+    pub(crate) async fn destroy<P: Names + Send, A: ResponseForm>(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, (), A>,
+        names: P,
+        action: &str,
+    ) -> CommandResult<A::Value> {
+        let key = idempotency_key()?;
+        let response = self.client.change_with_consent(endpoint, names, &(), &key, &Consent::AnyWarning).await;
+        response.map_err(self.failed(action))
     }
 
     /// Fails if the workspace does not exist, because a misspelled workspace would look like an empty workspace.

@@ -40,7 +40,9 @@ async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
     let refused = dev.pm(&["workspace", "delete", "trial"]).await?.failure()?;
     assert!(refused.stderr.contains("1 application"), "{}", refused.stderr);
     pm(&["delete", "hello", "--yes"]).await?.success()?;
-    dev.pm(&["workspace", "delete", "trial"]).await?.success()?;
+    let unconfirmed = dev.pm(&["workspace", "delete", "trial"]).await?.failure()?;
+    assert!(unconfirmed.stderr.contains("no longer be brought back"), "{}", unconfirmed.stderr);
+    dev.pm(&["workspace", "delete", "trial", "--yes"]).await?.success()?;
 
     let listed = dev.pm(&["workspace", "list"]).await?.success()?;
     assert!(!listed.stdout.contains("trial"), "{}", listed.stdout);

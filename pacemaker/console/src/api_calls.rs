@@ -362,6 +362,13 @@ impl Visitor {
         Ok(request)
     }
 
+    /// Sends a request that deletes data for good. Its form must have asked the visitor.
+    pub(crate) async fn destroy<P: Names>(&self, endpoint: &Endpoint<P, NoQuery, (), ()>, names: P) -> PageResult<()> {
+        let mut request = self.json_request(endpoint, &names, &())?;
+        request.headers_mut().insert(CONFIRMS_HEADER, HeaderValue::from_static("yes"));
+        self.fetch(request).await.map(drop)
+    }
+
     /// Sends a removal, with its options as the query.
     pub(crate) async fn remove<P, Q>(&self, endpoint: &Endpoint<P, Q, (), ()>, names: P, query: &Q) -> PageResult<()>
     where

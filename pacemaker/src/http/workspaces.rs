@@ -19,6 +19,7 @@ use pacemaker_views::workspaces;
 
 use crate::http::Api;
 use crate::http::authentication::Caller;
+use crate::http::comparison::consent;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::values::{invalid, seal};
@@ -71,8 +72,23 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
 
 async fn remove(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<()> {
     let workspace = call.path;
+    // An application may have been deleted a moment ago, through another pacemaker.
+    api.catch_up().await;
+    if api.read(|state| has_only_deleted_applications(state, &workspace)) {
+        let warning = "the deleted applications of the workspace can then no longer be brought back";
+        consent::require_yes(&consent::read_header(&call.headers)?, warning)?;
+    }
+
     let command = Command::DeleteWorkspace(DeleteWorkspace { workspace });
     api.submit(call.key.attach_to(command)).await
+}
+
+/// True if a workspace can be deleted, and would take deleted applications with it.
+fn has_only_deleted_applications(state: &State, stub: &WorkspaceStub) -> bool {
+    state.workspaces().iter().find(|workspace| workspace.stub == *stub).is_some_and(|workspace| {
+        state.applications().values().all(|application| application.workspace != workspace.id)
+            && state.deleted_applications().iter().any(|deleted| deleted.workspace == workspace.id)
+    })
 }
 
 async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView> {

@@ -14,7 +14,7 @@ use super::service::has_final_backup;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{application_argument, command_with_yes};
+use crate::terminal::suggestion::command_with_yes;
 
 /// Arguments of `pm app delete`.
 #[derive(Debug, Args)]
@@ -58,17 +58,12 @@ pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) ->
         return connection.output.result(&json!({}), |_| format!("Deleted `{name}` and its settings."));
     }
 
-    let endpoint = if *no_backup { &DELETE_WITHOUT_BACKUP } else { &DELETE };
-    let started = connection.change(endpoint, application.id, &(), &action).await?;
-    finish(connection, &started, &action, *detach).await?;
-
-    if application.current.is_some() {
-        connection.inform(&format!(
-            "`pm app undelete {}` brings it back within a week, with its settings and the data of its last backups.",
-            application_argument(&application)
-        ));
-    }
-    Ok(())
+    let started = if *no_backup {
+        connection.destroy(&DELETE_WITHOUT_BACKUP, application.id, &action).await?
+    } else {
+        connection.change(&DELETE, application.id, &(), &action).await?
+    };
+    finish(connection, &started, &action, *detach).await
 }
 
 /// Unsets all variables of an application that was never deployed. Unless it has services or a repository, that

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use common::api::jobs::{ABORT, LIST};
 use common::api::runs::CommandOrigin;
+use common::api::stories::NextStep;
 use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
-use common::job::{CLUSTER, Job, JobKind, JobState};
+use common::job::{CLUSTER, Job, JobKind, JobState, StepName};
 use host::printable;
 use serde::Serialize;
 
@@ -77,7 +78,20 @@ pub(crate) async fn finish(connection: &Connection, started: &JobStarted, action
         });
     }
     let view = follow(connection, started.job, action).await?;
-    connection.print(&view, |view| describe_end(&view.job, &view.urls))
+    connection.print(&view, |view| describe_end(&view.job, &view.urls))?;
+
+    let has_restored = view.job.steps.iter().any(|step| step.name == StepName::Restore);
+    if view.job.kind == JobKind::Delete || has_restored {
+        for step in &view.next_steps {
+            connection.inform(&describe_next_step(step));
+        }
+    }
+    Ok(())
+}
+
+/// A command that helps after a job, as a sentence.
+pub(crate) fn describe_next_step(step: &NextStep) -> String {
+    format!("`{}` {}.", step.command, step.purpose)
 }
 
 fn describe_end(job: &Job, urls: &[String]) -> String {

@@ -4,7 +4,7 @@ mod change;
 
 use clap::{Args, Subcommand};
 use common::api::workspaces::{DELETE, LIMIT, QUOTA, QuotaView, WorkspaceChange};
-use common::api::{CreateWorkspace, NoQuery};
+use common::api::{CreateWorkspace, NoQuery, ProblemCode};
 use common::id::WorkspaceStub;
 use common::manifest::quantity::memory_bytes;
 use common::node_settings::NodeTag;
@@ -13,6 +13,7 @@ use indicatif::BinaryBytes;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
+use crate::terminal::confirm;
 use crate::terminal::output::table;
 
 #[derive(Debug, Subcommand)]
@@ -27,6 +28,9 @@ pub(crate) enum WorkspaceVerb {
     Delete {
         /// The workspace's stub.
         stub: WorkspaceStub,
+        /// Skip the confirmation prompt about its deleted applications.
+        #[arg(long)]
+        yes: bool,
     },
     /// Limit what the applications of a workspace may use together, and show what they use.
     Limit(LimitArguments),
@@ -88,7 +92,7 @@ pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Comman
         WorkspaceVerb::List => list(connection).await,
         WorkspaceVerb::Create(arguments) => create(connection, arguments).await,
         WorkspaceVerb::Set(arguments) => set(connection, arguments).await,
-        WorkspaceVerb::Delete { stub } => delete(connection, stub).await,
+        WorkspaceVerb::Delete { stub, yes } => delete(connection, stub, *yes).await,
         WorkspaceVerb::Limit(arguments) => change_limits(connection, arguments).await,
     }
 }
@@ -154,9 +158,21 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
     })
 }
 
-async fn delete(connection: &Connection, stub: &WorkspaceStub) -> CommandResult {
+async fn delete(connection: &Connection, stub: &WorkspaceStub, is_confirmed: bool) -> CommandResult {
     let action = format!("delete workspace `{stub}`");
-    connection.change(&DELETE, stub.clone(), &(), &action).await?;
+    let result = if is_confirmed {
+        connection.destroy(&DELETE, stub.clone(), &action).await
+    } else {
+        connection.change(&DELETE, stub.clone(), &(), &action).await
+    };
+    match result {
+        Err(error) if error.code == ProblemCode::ConsentRequired => {
+            let warning = format!("The deleted applications of `{stub}` can then no longer be brought back.");
+            confirm::ask(&warning, stub.as_str(), &action, &format!("pm workspace delete {stub} --yes"))?;
+            connection.destroy(&DELETE, stub.clone(), &action).await?;
+        }
+        result => result?,
+    }
     connection.print(&stub, |stub| format!("Deleted workspace `{stub}`."))
 }
 

@@ -196,7 +196,7 @@ workspaces() {
     pm workspace registry list | has ada
     pm workspace registry remove 127.0.0.1:1
     pm app publish page --to staging --dry-run
-    pm workspace delete staging
+    pm workspace delete staging --yes
     pm app delete page --yes
     pm app undelete page --yes
 }

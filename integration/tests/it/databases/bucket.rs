@@ -181,7 +181,7 @@ mod gate {
         let listed = store(&dev, other_address, SECRET).await?.success()?.stdout;
         assert!(listed.contains(&object), "{listed}");
 
-        let delete = ["service", "backup", "shop", "--delete", "1"];
+        let delete = ["service", "backup", "shop", "--delete", "1", "--yes"];
         dev.pm(&delete).await?.success()?;
         dev.pm(&backup).await?.success()?;
         eventually("the first backup is deleted", || async { (!first.exists()).then_some(()) }).await?;

@@ -53,7 +53,7 @@ impl Snapshot {
         assert!(self.is_live(url).await, "the rows of {time}");
         // Otherwise, each base backup would be larger than the one before.
         let replaced = restored["replaced"].to_string();
-        let delete = ["service", "backup", "shop", "--delete", &replaced];
+        let delete = ["service", "backup", "shop", "--delete", &replaced, "--yes"];
         dev.pm(&delete).await?.success()?;
         Ok(())
     }

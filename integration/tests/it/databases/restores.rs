@@ -258,7 +258,7 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
 
 async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Result<()> {
     let replaced = show_service(dev).await?["backups"][1]["number"].to_string();
-    let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
+    let delete = ["service", "backup", "shop", "db", "--delete", &replaced, "--yes"];
     let count_before = kind.databases(port).await?.len();
     dev.pm(&delete).await?.success()?;
     eventually("the replaced database is deleted", || async {
@@ -296,7 +296,7 @@ async fn check_survival(kind: &DatabaseKind, server: &Server) -> Result<()> {
         assert_eq!(rows, ["5"], "after {messages} messages");
 
         let backup_number = show_service(&dev).await?["backups"][1]["number"].to_string();
-        let delete = ["service", "backup", "shop", "db", "--delete", &backup_number];
+        let delete = ["service", "backup", "shop", "db", "--delete", &backup_number, "--yes"];
         dev.pm(&delete).await?.success()?;
         eventually("only the live database is left", || async {
             let remaining = kind.databases(server.port).await.ok()?;

@@ -16,7 +16,7 @@ async fn each_command_that_waits_succeeds_after_one_approval() -> Result<()> {
     pm_line(&dev, "workspace create other").await?;
 
     for line in [
-        "service backup shop kept --delete 1",
+        "service backup shop kept --delete 1 --yes",
         "service backup shop db --every 1d --keep 1",
         "service backup shop db --every off",
         "service detach shop extra --yes",

@@ -87,7 +87,7 @@ async fn point_whose_only_backup_was_deleted_is_refused() -> Result<()> {
     run(&dev, "rm uploads/a").await?;
     let shop = dev.application("shop").await?;
     let number = shop.services[0].backups[0].number;
-    with_approval(&dev, &format!("service backup shop kept --delete {number}")).await?;
+    with_approval(&dev, &format!("service backup shop kept --delete {number} --yes")).await?;
 
     let refused = attempt(&dev, "protect shop --restore 1 --yes").await?.failure()?;
 

@@ -6,13 +6,16 @@ use axum::extract::{self, FromRequest as _, Request};
 use axum::middleware::Next;
 use axum::response::Response;
 use common::api::ProblemCode;
-use common::api::applications::{COPY, DEPLOY, REBUILD};
+use common::api::applications::{COPY, DELETE_WITHOUT_BACKUP, DEPLOY, REBUILD};
 use common::api::comparison::{CONFIRMS_HEADER, Consent, Difference, DryRun, comparison_id, describe_warnings};
+use common::api::services::{DELETE_BACKUP, REMOVE_WITHOUT_BACKUP};
+use common::api::upgrades::DELETE_OLD_DATA;
 use common::digest::Digest;
 use http::HeaderMap;
 
 use super::{compare_on_copy, is_try_out};
 use crate::http::Api;
+use crate::http::endpoint::EndpointDeclaration;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 
@@ -29,6 +32,36 @@ pub(in crate::http) struct Approved;
 /// its requests to registries and nodes.
 pub(in crate::http) fn is_deployment(path: &str) -> bool {
     [DEPLOY.path, COPY.path, REBUILD.path].contains(&path)
+}
+
+/// True for an endpoint that deletes data which no command brings back.
+pub(in crate::http) fn destroys_data(endpoint: &EndpointDeclaration) -> bool {
+    [
+        (DELETE_WITHOUT_BACKUP.method, DELETE_WITHOUT_BACKUP.path),
+        (REMOVE_WITHOUT_BACKUP.method, REMOVE_WITHOUT_BACKUP.path),
+        (DELETE_BACKUP.method, DELETE_BACKUP.path),
+        (DELETE_OLD_DATA.method, DELETE_OLD_DATA.path),
+    ]
+    .iter()
+    .any(|(method, path)| method.as_str().eq_ignore_ascii_case(endpoint.method) && *path == endpoint.path)
+}
+
+/// Passes on a request that [`destroys_data`] if it has consent.
+pub(in crate::http) async fn check_destruction(request: Request, next: Next) -> ApiResult<Response> {
+    require_yes(&consent_of(&request)?, "it deletes data that cannot be brought back")?;
+    Ok(next.run(request).await)
+}
+
+/// Refuses a deletion that has no comparison, unless its request says `yes`.
+pub(in crate::http) fn require_yes(consent: &Consent, warning: &str) -> ApiResult<()> {
+    if *consent == Consent::AnyWarning {
+        return Ok(());
+    }
+    let detail = format!(
+        "Nothing was deleted, because this needs consent: {warning}. To agree, repeat the request with the header \
+         `PM-Confirms: yes`."
+    );
+    Err(Failure::conflict(ProblemCode::ConsentRequired.as_str(), "The change needs consent.", detail))
 }
 
 /// Tries a request on a copy of the state, and passes it on if its consent covers the effects. So a request with
@@ -140,6 +173,13 @@ mod tests {
             "workspace": "default", "application": "shop", "part": "other", "name": name, "text": "", "risk": risk
         });
         vec![serde_json::from_value(effect).unwrap()]
+    }
+
+    #[test]
+    fn only_yes_agrees_to_a_deletion_for_good() {
+        let consents = [Consent::Missing, Consent::Comparison(Digest::of(b"other")), Consent::AnyWarning];
+
+        assert_eq!(consents.map(|consent| require_yes(&consent, "").is_ok()), [false, false, true]);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use common::user::UserName;
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
 
+use crate::http::comparison::consent::destroys_data;
 use crate::http::endpoint::EndpointDeclaration;
 use crate::http::extract::KEY_MAX_CHARACTERS;
 use crate::http::openapi::schemas::without_links;
@@ -46,7 +47,8 @@ pub(super) fn parameters(endpoint: &EndpointDeclaration, generator: &mut SchemaG
     }
 
     let optional_key = endpoint.takes_key.then_some(RequestHeader { name: IDEMPOTENCY_KEY, is_required: false });
-    let consent = endpoint.is_compared.then_some(RequestHeader { name: CONFIRMS_HEADER, is_required: false });
+    let takes_consent = endpoint.is_compared || destroys_data(endpoint);
+    let consent = takes_consent.then_some(RequestHeader { name: CONFIRMS_HEADER, is_required: false });
     for RequestHeader { name, is_required } in endpoint.headers.iter().copied().chain(optional_key).chain(consent) {
         let mut header = describe_header(name);
         header["name"] = canonical_name(name).into();

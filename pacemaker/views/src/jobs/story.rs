@@ -3,7 +3,9 @@
 use common::api::stories::{JobStory, NextStep};
 use common::job::{Job, JobKind, JobState, StepName};
 use common::plan::{PlanItem, PlanTopic};
+use common::workspace::DEFAULT_WORKSPACE;
 use pacemaker_core::State;
+use pacemaker_core::lookups::deletions::deleted_with_name;
 use pacemaker_core::records::jobs::JobRecord;
 
 use crate::definition::rollbacks;
@@ -64,11 +66,15 @@ pub(crate) fn next_steps(state: &State, job: &Job) -> Vec<NextStep> {
     }
 
     let Some(failure) = &job.failure else {
-        let has_backup = job.state == JobState::Succeeded && job.is_safe_update();
-        if !has_backup {
+        if job.state != JobState::Succeeded {
             return Vec::new();
         }
-        return vec![step(format!("pm service show {argument}"), "lists the backup from before the update")];
+        let mut steps = restore_steps(state, job).unwrap_or_default();
+        steps.extend(undelete_step(state, job));
+        if job.is_safe_update() {
+            steps.push(step(format!("pm service show {argument}"), "lists the backup from before the update"));
+        }
+        return steps;
     };
 
     let mut steps = Vec::new();
@@ -81,6 +87,46 @@ pub(crate) fn next_steps(state: &State, job: &Job) -> Vec<NextStep> {
     steps.push(step(format!("pm why job:{}", job.id), "explains the failure"));
     steps.extend(retry_steps(state, job).into_iter().flatten());
     steps
+}
+
+/// The command that brings back the application that a job has deleted, for as long as that is possible.
+fn undelete_step(state: &State, job: &Job) -> Option<NextStep> {
+    if job.kind != JobKind::Delete {
+        return None;
+    }
+    let deleted = state.deleted_applications().iter().find(|deleted| deleted.id == Some(job.application))?;
+    let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == deleted.workspace)?;
+
+    let mut command = format!("pm app undelete {}", deleted.name);
+    if workspace.stub.as_str() != DEFAULT_WORKSPACE {
+        command = format!("{command} --workspace {}", workspace.stub);
+    }
+    if deleted_with_name(state, deleted.workspace, &deleted.name).len() > 1 {
+        command = format!("{command} --id {}", job.application);
+    }
+    Some(step(command, "brings it back within a week, with its settings and the data of its last backups"))
+}
+
+/// For each service whose data was replaced during a restore or a publication, the command that brings that data
+/// back, for as long as it is kept.
+fn restore_steps(state: &State, job: &Job) -> Option<Vec<NextStep>> {
+    let application = state.applications().get(&job.application)?;
+    // An undeleted application has only replaced empty services, and a return to a point is undone as a whole.
+    let had_release = application.versions.values().any(|version| version.number < job.version_number);
+    let copies_data = job.steps.iter().any(|step| step.name == StepName::Restore);
+    let replaces_data = job.kind == JobKind::Restore || (copies_data && had_release);
+    if !replaces_data || job.point.is_some() {
+        return None;
+    }
+
+    let argument = state.application_argument(job.application);
+    let period = job.created..=job.finished?;
+    let steps = application.backups.iter().filter_map(|(service, backups)| {
+        let replaced = backups.kept.iter().rfind(|backup| backup.is_replaced_data() && period.contains(&backup.at))?;
+        let command = format!("pm service restore {argument} {service} --backup {}", replaced.number);
+        Some(step(command, "brings back the replaced data within a week"))
+    });
+    Some(steps.collect())
 }
 
 /// The commands that examine the new code of a failed job, and start it again. None for a safe update, because

@@ -1,6 +1,7 @@
 //! `pm service backup`: makes, schedules, downloads and deletes backups.
 
 use clap::Args;
+use common::api::ApplicationView;
 use common::api::buckets::{ADOPT, AdoptRequest};
 use common::api::services::{BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, PLAN, PlanRequest};
 use common::id::{ApplicationId, ServiceName};
@@ -12,7 +13,8 @@ use super::{ServiceTarget, find};
 use crate::commands::keep::warn_that_backups_lack_files;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
-use crate::terminal::value;
+use crate::terminal::suggestion::command_with_yes;
+use crate::terminal::{confirm, value};
 
 /// Arguments of `pm service backup`.
 #[derive(Debug, Args)]
@@ -44,6 +46,9 @@ pub(crate) struct BackupArguments {
     /// Add a backup from the bucket that the cluster does not know, as listed by `pm cluster bucket`.
     #[arg(long, value_name = "OBJECT", conflicts_with_all = ["every", "delete", "download"])]
     adopt: Option<String>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// The default number of backups that are kept.
@@ -57,6 +62,25 @@ fn parse_hours(text: &str) -> Result<u32, String> {
         _ => text.trim().parse().ok(),
     };
     hours.ok_or_else(|| format!("`{text}` is not `off` or whole hours, such as 6h or 1d"))
+}
+
+/// Deletes a backup, after confirmation.
+async fn delete(
+    connection: &Connection,
+    application: &ApplicationView,
+    service: &ServiceName,
+    number: u64,
+    is_confirmed: bool,
+) -> CommandResult {
+    let action = format!("delete backup {number} of `{service}`");
+    if !is_confirmed {
+        let warning = format!("Backup {number} of `{service}` will be deleted, and cannot be brought back.");
+        let command = format!("service backup {} {service} --delete {number}", application.name);
+        confirm::ask(&warning, service.as_str(), &action, &command_with_yes(&command, &application.workspace))?;
+    }
+
+    connection.destroy(&DELETE_BACKUP, (application.id, service.clone(), number), &action).await?;
+    connection.print(&json!({ "deleted": number }), |_| format!("Deleted backup {number} of `{service}`."))
 }
 
 /// Makes a backup now, changes the schedule, or handles an existing backup.
@@ -79,10 +103,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         return set_backup_schedule(connection, application.id, service.name, plan).await;
     }
     if let Some(number) = arguments.delete {
-        let backup = (application.id, service.name.clone(), number);
-        connection.change(&DELETE_BACKUP, backup, &(), &action).await?;
-        return connection
-            .print(&json!({ "deleted": number }), |_| format!("Deleted backup {number} of `{}`.", service.name));
+        return delete(connection, &application, &service.name, number, arguments.yes).await;
     }
     if let Some(number) = arguments.download {
         let backup = (application.id, service.name, number);

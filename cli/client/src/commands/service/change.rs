@@ -164,7 +164,7 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
 
     let endpoint = if *no_backup || has_backup { &REMOVE_WITHOUT_BACKUP } else { &REMOVE };
     let names = (application.id, service.clone());
-    connection.change(endpoint, names, &(), &action).await?;
+    connection.destroy(endpoint, names, &action).await?;
 
     connection.print(&serde_json::json!({}), |_| {
         let backup_hint = has_backup.then(|| {

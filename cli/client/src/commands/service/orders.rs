@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::api::applications::{ApplicationView, ServiceView, VIEW};
 use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
 use common::api::services::{BackupView, OrderAccepted, OrderView, RESTORE, RestoreRequest, RestoredData};
+use common::api::stories::NextStep;
 use common::id::{ApplicationId, JobId, ServiceName};
 use common::size::ByteSize;
 use common::time::Timestamp;
@@ -66,12 +67,18 @@ pub(super) async fn wait_for_backup(connection: &Connection, names: ServiceRef<'
 }
 
 /// Shows the progress of a restore or a move until its job has ended. The caller reports a failure of the work.
-pub(super) async fn show_job(connection: &Connection, job: Option<JobId>, action: &str) -> CommandResult {
-    let Some(job) = job else { return Ok(()) };
+/// Returns the next steps of a job that has succeeded.
+pub(super) async fn show_job(
+    connection: &Connection,
+    job: Option<JobId>,
+    action: &str,
+) -> CommandResult<Vec<NextStep>> {
+    let Some(job) = job else { return Ok(Vec::new()) };
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
     match crate::connection::follow::follow(connection, job, action).await {
         Err(error) if error.code != code::JOB_FAILED => Err(error),
-        Ok(_) | Err(_) => Ok(()),
+        Err(_) => Ok(Vec::new()),
+        Ok(view) => Ok(view.next_steps),
     }
 }
 
@@ -163,15 +170,28 @@ pub(super) fn warn_about_backup(connection: &Connection, backup: &BackupView) {
 /// Orders a restore, and returns the service as it is afterwards.
 pub(crate) async fn run_restore(
     connection: &Connection,
-    RestoreTarget { application, service }: RestoreTarget<'_>,
+    target: RestoreTarget<'_>,
     request: &RestoreRequest,
     action: &str,
 ) -> CommandResult<ServiceView> {
+    let (service, _) = restore_with_next_steps(connection, target, request, action).await?;
+    Ok(service)
+}
+
+/// Like [`run_restore`], and also returns the commands that bring back the replaced data.
+pub(super) async fn restore_with_next_steps(
+    connection: &Connection,
+    RestoreTarget { application, service }: RestoreTarget<'_>,
+    request: &RestoreRequest,
+    action: &str,
+) -> CommandResult<(ServiceView, Vec<NextStep>)> {
     wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
 
     let names = (application.id, service.clone());
     let accepted = connection.change(&RESTORE, names, request, action).await?;
-    complete(connection, ServiceRef::new(application.id, service), accepted, action).await
+    let next_steps = show_job(connection, accepted.job, action).await?;
+    let after = follow(connection, ServiceRef::new(application.id, service), accepted, action).await?;
+    Ok((after, next_steps))
 }
 
 /// The message about a backup that was just made.

@@ -1,21 +1,24 @@
 //! Replaces the data of a service with a backup, with its data at an earlier time, or with another service's data.
 
+use std::iter::once;
+
 use common::api::ProblemCode;
 use common::api::applications::ServiceView;
 use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest};
+use common::api::stories::NextStep;
 use common::id::ServiceName;
 use common::time::Timestamp;
 use serde_json::json;
 
 use super::orders::{
-    ApplicationService, RestoreTarget, ServiceRef, describe_time, restored_data, run_restore, wait_until,
+    ApplicationService, RestoreTarget, ServiceRef, describe_time, restore_with_next_steps, restored_data, wait_until,
     warn_about_backup, warn_before_restore,
 };
+use crate::commands::job::describe_next_step;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, local};
-use crate::terminal::suggestion::application_argument;
 
 /// The state of a service's data that is restored.
 #[derive(Clone, Copy)]
@@ -49,6 +52,8 @@ pub(super) struct RestoreOutcome {
     pub(super) backup: u64,
     /// The service as it is afterwards.
     service: ServiceView,
+    /// The commands that bring back the replaced data.
+    next_steps: Vec<NextStep>,
 }
 
 impl DataSource<'_> {
@@ -106,10 +111,10 @@ impl DataSource<'_> {
             return run_job(connection, target, &request, action).await;
         };
 
-        let after = run_restore(connection, target, &request, action)
+        let (after, next_steps) = restore_with_next_steps(connection, target, &request, action)
             .await
             .map_err(|error| suggest_exact_data(error, self.moment))?;
-        Ok(RestoreOutcome { backup, service: after })
+        Ok(RestoreOutcome { backup, service: after, next_steps })
     }
 }
 
@@ -129,11 +134,12 @@ async fn run_job(
     let job = accepted.job.ok_or_else(|| CommandError::failed(action, "the cluster has named no job"))?;
 
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
-    let backup = follow(connection, job, action).await?.story.backup.unwrap_or_default();
+    let view = follow(connection, job, action).await?;
+    let backup = view.story.backup.unwrap_or_default();
 
     // The job has ended, so this only fetches the service.
     let after = wait_until(connection, ServiceRef::new(id, target.service), action, |_| true).await?;
-    Ok(RestoreOutcome { backup, service: after })
+    Ok(RestoreOutcome { backup, service: after, next_steps: view.next_steps })
 }
 
 /// If the restore needs an approval, adds the option with which to repeat the command. An approval covers only the
@@ -155,27 +161,17 @@ pub(super) async fn replace(
 ) -> CommandResult {
     let ApplicationService { application, service } = target;
     let action = format!("restore a service of `{}`", application.name);
-    let RestoreOutcome { backup, service: after } = source.restore(connection, target, None, &action).await?;
+    let RestoreOutcome { backup, service: after, next_steps } =
+        source.restore(connection, target, None, &action).await?;
 
     // Data that an earlier restore replaced does not undo this restore.
     let replaced = replaced_data_backup(&after).filter(|number| Some(*number) != replaced_data_backup(service));
     let result = json!({ "backup": backup, "replaced": replaced, "at": restored_data(&after).map(|data| data.at) });
     connection.print(&result, |_| {
-        let application_argument = application_argument(application);
-        let name = &service.name;
-        let undo = replaced.map(|number| {
-            format!(
-                " The replaced data is kept for a week: `pm service restore {application_argument} {name} --backup \
-                 {number}` restores it."
-            )
-        });
-        format!(
-            "{} into `{name}` of `{}`.{}{}",
-            message(backup),
-            application.name,
-            describe_time(&after),
-            undo.unwrap_or_default()
-        )
+        let summary =
+            format!("{} into `{}` of `{}`.{}", message(backup), service.name, application.name, describe_time(&after));
+        let sentences: Vec<String> = once(summary).chain(next_steps.iter().map(describe_next_step)).collect();
+        sentences.join(" ")
     })
 }
 

@@ -1,6 +1,6 @@
 //! `pm service backup --all` and `restore --all`: all databases and directories of an application together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::ApplicationView;
 use common::api::applications::ServiceView;
@@ -13,6 +13,7 @@ use super::orders::{
     ServiceRef, describe_newest, describe_restore, follow, show_job, wait_for_backup, warn_about_backup,
     warn_before_restore,
 };
+use crate::commands::job::describe_next_step;
 use crate::commands::keep::warn_that_backups_lack_files;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
@@ -81,12 +82,15 @@ pub(super) async fn restore(
 
     wait_for_backups(connection, &application, &action).await?;
     let accepted = connection.change(&RESTORE_SET, application.id, &RestoreSetRequest { set }, &action).await?;
-    try_join_all(accepted.orders.values().map(|order| show_job(connection, order.job, &action))).await?;
+    let next_steps =
+        try_join_all(accepted.orders.values().map(|order| show_job(connection, order.job, &action))).await?;
     let services = finish(connection, &application, &accepted, "restore").await?;
 
     connection.print(&services, |services| {
-        let lines: Vec<String> = services.iter().map(|service| describe_restore(&application, service)).collect();
-        format!("{}\nThe replaced data is kept for a week: `pm service show` lists it.", lines.join("\n"))
+        // The jobs of a set run at the same time, so several of them may name the same command.
+        let ways_back: BTreeSet<String> = next_steps.iter().flatten().map(describe_next_step).collect();
+        let results = services.iter().map(|service| describe_restore(&application, service));
+        results.chain(ways_back).collect::<Vec<_>>().join("\n")
     })
 }
 

@@ -87,7 +87,7 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
 
     let names = (application.id, name.clone());
     if arguments.delete_old {
-        connection.change(&DELETE_OLD_DATA, names, &(), &action).await?;
+        connection.destroy(&DELETE_OLD_DATA, names, &action).await?;
         return connection.print(&service.upgraded, |_| format!("Deleting the old data of `{name}`."));
     }
 

@@ -44,7 +44,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let rows = workspaces.iter().map(|workspace| {
         let path = format!("{PATH}/{}", workspace.stub);
         let may_change = rights.in_workspace(UserRole::Operator, &workspace.stub);
-        let question = format!("Delete the workspace {}?", workspace.name);
+        let question = format!("Delete the workspace {}? Its deleted applications cannot come back.", workspace.name);
         html! {
             th scope="row" { @if may_change { a href=(path) { (workspace.name) } } @else { (workspace.name) } }
             td { code { (workspace.stub) } }
@@ -175,7 +175,7 @@ async fn create(visitor: Visitor, (): (), form: WorkspaceForm) -> PageResult<For
 }
 
 async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<FormResponse> {
-    visitor.change(&DELETE, stub, &()).await?;
+    visitor.destroy(&DELETE, stub).await?;
     redirect(PATH)
 }
 

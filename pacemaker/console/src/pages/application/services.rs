@@ -395,7 +395,7 @@ async fn delete_backup(
     _: NoQuery,
 ) -> PageResult<FormResponse> {
     let (id, ..) = names;
-    visitor.change(&DELETE_BACKUP, names, &()).await?;
+    visitor.destroy(&DELETE_BACKUP, names).await?;
     redirect_back(id)
 }
 

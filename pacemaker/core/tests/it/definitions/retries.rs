@@ -4,7 +4,8 @@ use common::api::comparison::Difference;
 use common::api::services::BackupPlan;
 use common::application::CronKey;
 use common::id::ServiceName;
-use common::job::JobState;
+use common::job::{JobKind, JobState};
+use common::public_url::RouterPorts;
 use common::time::Span;
 use pacemaker_core::command::{
     Command, DeleteApplication, DeleteWithoutBackup, PlanBackups, ScheduleProofs, SuspendCron,
@@ -12,6 +13,7 @@ use pacemaker_core::command::{
 use pacemaker_core::data::backups;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
+use pacemaker_views::applications::view::job_view;
 
 use super::generators::outside_service;
 use super::{
@@ -128,4 +130,14 @@ fn undelete_keeps_a_cron_suspended_and_keeps_the_schedules_of_backups_and_proofs
     assert!(undeleted.crons[&cron].suspended);
     assert_eq!(undeleted.backups[&service].plan, plan);
     assert_eq!(undeleted.proof_schedule.map(|schedule| schedule.every), every);
+}
+
+#[test]
+fn job_of_a_deletion_names_the_way_back() {
+    let world = world_after(Command::DeleteApplication);
+    let (id, _) = world.state.job_records().iter().rfind(|(_, record)| record.job.kind == JobKind::Delete).unwrap();
+
+    let steps = job_view(&world.state, *id, RouterPorts::plain(80)).unwrap().next_steps;
+
+    assert_eq!(Vec::from_iter(steps.iter().map(|step| step.command.as_str())), ["pm app undelete hello"]);
 }
