@@ -63,8 +63,8 @@ pub enum ReleaseBackup {
     },
     /// The release commands may run.
     Ended {
-        /// The time of the orders, if there were any.
-        ordered_at: Option<Timestamp>,
+        /// True if the request has asked to go without backups, which includes those of files that the job finds.
+        was_declined: bool,
     },
 }
 

@@ -68,11 +68,12 @@ impl LogCommand for StepReleaseBackup {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let record = waiting_job(state, self.job).ok_or_else(|| stale("the job has already continued"))?;
-        let ordered_at = ordered_at(record);
+        let is_ordered = matches!(record.backup, Some(ReleaseBackup::Ordered { .. }));
+        let was_declined = record.backup == Some(ReleaseBackup::Declined);
 
         match &self.step {
             ReleaseBackupStep::Order(services) => {
-                if ordered_at.is_some() || !services.iter().all(|service| is_ready(state, service)) {
+                if is_ordered || !services.iter().all(|service| is_ready(state, service)) {
                     return Err(stale("the backups cannot be ordered now"));
                 }
                 let failing_since = first_failed_attempt(state, record);
@@ -80,7 +81,7 @@ impl LogCommand for StepReleaseBackup {
                 let ordered = ReleaseBackup::Ordered { at: change.now(), services: services.clone() };
                 set_progress(change, self.job, ordered);
             }
-            ReleaseBackupStep::Continue => set_progress(change, self.job, ReleaseBackup::Ended { ordered_at }),
+            ReleaseBackupStep::Continue => set_progress(change, self.job, ReleaseBackup::Ended { was_declined }),
             ReleaseBackupStep::Fail(message) => {
                 let failure = JobFailure::new(StepName::Release, "backup_failed", message.clone());
                 end_and_undo(change, self.job, Some(failure));
@@ -102,15 +103,17 @@ pub fn waiting_job(state: &State, job: JobId) -> Option<&JobRecord> {
     (application.job == Some(job) && migrations::awaits_backup(state, application)).then_some(record)
 }
 
-/// Makes a job that has just found files wait for their backup. Returns false if it needs no backup, or if no instance
-/// runs that could carry the files over.
+/// Makes a job that has just found files wait for their backup. Returns false if it needs or wants no backup, or if
+/// no instance runs that could carry the files over.
 pub(crate) fn await_found_files(change: &mut Transition<'_>, job: JobId) -> bool {
     let state = &*change.state;
-    let Some(target) = state.jobs.get(&job).map(JobRecord::target) else { return false };
+    let Some(record) = state.jobs.get(&job) else { return false };
+    let was_declined = record.backup == Some(ReleaseBackup::Ended { was_declined: true });
+    let target = record.target();
     let Some(application) = state.applications.get(&target.application) else { return false };
     let has_process =
         application.current_version().is_some_and(|current| state.instances_of(current).any(Instance::wants_process));
-    if !has_process || !migrations::needs_backup(state, application) {
+    if was_declined || !has_process || !migrations::needs_backup(state, application) {
         return false;
     }
 
@@ -162,15 +165,8 @@ fn is_cache(state: &State, owner: &Application, service: &ServiceName) -> bool {
     is_redis && nightly::is_cache(state, owner, service)
 }
 
-fn ordered_at(record: &JobRecord) -> Option<Timestamp> {
-    match record.backup.as_ref()? {
-        ReleaseBackup::Declined | ReleaseBackup::CarryingOver => None,
-        ReleaseBackup::Ordered { at, .. } => Some(*at),
-        ReleaseBackup::Ended { ordered_at } => *ordered_at,
-    }
-}
-
-/// The time of the first backups among the failed attempts that directly precede this job.
+/// When the first of the failed attempts began that directly precede this job. A job may order backups twice, so the
+/// time of its last order would miss the earlier ones.
 fn first_failed_attempt(state: &State, record: &JobRecord) -> Option<Timestamp> {
     state
         .jobs
@@ -179,7 +175,7 @@ fn first_failed_attempt(state: &State, record: &JobRecord) -> Option<Timestamp> 
         .filter(|earlier| earlier.job.application == record.job.application)
         .filter(|earlier| matches!(earlier.backup, Some(ReleaseBackup::Ended { .. })))
         .take_while(|earlier| earlier.job.state != JobState::Succeeded)
-        .filter_map(ordered_at)
+        .map(|earlier| earlier.job.created)
         .min()
 }
 

@@ -172,6 +172,22 @@ fn release_commands_wait_for_a_backup_of_the_files_that_their_deployment_finds()
 }
 
 #[test]
+fn job_that_declines_its_backup_makes_none_of_the_files_that_it_finds() {
+    let mut world = cluster();
+    world.orders_release_backups = true;
+    let request = requests::upload(&mut world, DEFAULT, &manifest("release: {commands: [migrate]}", "", ""));
+    let command = requests::derive_unobserved(&world, &request).with_key("deployment").without_backup();
+
+    let job = begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| due_search(&world.state, job).is_some());
+    world.answer_searches(Some(&paths(&DATA)));
+
+    assert!(world.job(job).steps.iter().any(|step| step.name == StepName::Release && step.started.is_some()));
+    assert!(backups::pending_orders(&world.state).is_empty());
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
+}
+
+#[test]
 fn repeated_deletion_gets_the_same_job_although_it_finds_no_files() {
     let mut world = cluster();
     let repetition = Command::DeleteApplication(DeleteApplication { application: application(&world, DEFAULT).id });
