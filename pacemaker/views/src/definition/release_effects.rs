@@ -88,8 +88,9 @@ impl ReleaseChange<'_> {
 
     /// The changes in directories of the source that only filled their volume at its first start.
     pub(super) fn undeployed_files(&self) -> Vec<Effect> {
-        let is_deployment = self.next.is_untried;
-        if !is_deployment {
+        // Going back to earlier code deploys no files, even if it takes a new release to keep the current secrets.
+        let has_run = |version: &Version| !version.is_untried && version.original() == self.next.original();
+        if self.application.versions.values().any(has_run) {
             return Vec::new();
         }
 

@@ -5,7 +5,8 @@ use common::api::comparison::{Difference, Part};
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{POSTGRES, server};
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{ChangeSettings, Command, FailRelease, RejectionCode};
+use pacemaker_core::command::{ChangeSettings, Command, FailRelease, PromoteVersion, RejectionCode};
+use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::releases::change::SettingChanges;
 use pacemaker_views::applications::view::job_view;
@@ -211,6 +212,26 @@ fn changed_directory_that_only_filled_a_volume_is_named_once() {
 
     assert_eq!([first, again], ["", ""]);
     assert!(changed.starts_with("the changes to `html/index.html` are not"), "{changed}");
+}
+
+#[test]
+fn going_back_past_a_replaced_secret_needs_no_consent_for_files_that_filled_a_volume() {
+    let text = manifest("", "", "");
+    let mut world = world_with(&text);
+    set(&mut world, "API_KEY", Some(Value::Secret(sealed(1))));
+    let [earlier, _] = [1, 2].map(|page| {
+        let mut request = requests::upload(&mut world, DEFAULT, &text);
+        request.options.seeds.insert("html".to_owned(), [("index.html".to_owned(), page)].into());
+        run(&mut world, |world| requests::derive(world, &request));
+        let deployed = application(&world, DEFAULT);
+        VersionTarget::new(deployed.id, deployed.current.unwrap())
+    });
+    set(&mut world, "API_KEY", Some(Value::Secret(sealed(2))));
+
+    let comparison = run(&mut world, |_| Ok(Command::PromoteVersion(PromoteVersion(earlier))));
+
+    assert_eq!(definition(&world, DEFAULT).variables["API_KEY"], Value::Secret(sealed(2)));
+    assert!(!comparison.iter().any(Difference::needs_consent), "{comparison:#?}");
 }
 
 #[test]
