@@ -117,6 +117,8 @@ pub(crate) struct CompiledTable {
     pub(crate) trusted_clients: Vec<Network>,
     /// At least one route has rules.
     pub(crate) has_rules: bool,
+    /// At least one route with rules has a name that does not begin with a digit, as those of releases do.
+    has_unnumbered_rules: bool,
     /// The routes of TCP ports.
     pub(crate) ports: BTreeMap<u16, Arc<CompiledRoute>>,
 }
@@ -175,9 +177,11 @@ impl CompiledTable {
         self.lookup(host).filter(|route| route.redirects.load(Ordering::Relaxed))
     }
 
-    /// Finds the route of a hostname if it has rules. If no route has, this skips the search.
+    /// Finds the route of a hostname if it has rules. This skips the search if no route has rules, or if only the
+    /// hostnames of releases have them: their login must not slow down the requests to all other hostnames.
     pub(crate) fn lookup_with_rules(&self, host: &str) -> Option<&Arc<CompiledRoute>> {
-        if !self.has_rules {
+        let may_have_rules = self.has_rules && (self.has_unnumbered_rules || is_numbered(host));
+        if !may_have_rules {
             return None;
         }
         self.lookup(host).filter(|route| route.rules.is_some())
@@ -192,4 +196,9 @@ impl CompiledTable {
     pub(crate) fn len(&self) -> usize {
         self.exact.len() + self.wildcards.len()
     }
+}
+
+/// True for a name that begins with a digit. A wildcard never does.
+fn is_numbered(name: &str) -> bool {
+    name.as_bytes().first().is_some_and(u8::is_ascii_digit)
 }

@@ -137,6 +137,10 @@ impl Registry {
             has_default_redirects: !table.https_by_default.is_empty(),
             trusted_clients: table.trusted_clients.clone(),
             has_rules: table.has_rules,
+            has_unnumbered_rules: table
+                .routes
+                .iter()
+                .any(|(name, route)| route.has_rules() && !super::is_numbered(name)),
             ..CompiledTable::default()
         };
 
@@ -361,6 +365,24 @@ mod tests {
 
     fn registry() -> Registry {
         Registry::new(1, Arc::new(Notify::new()), TallySender::pair().0)
+    }
+
+    #[test]
+    fn rules_of_a_release_cost_other_hostnames_no_search() {
+        let mut with_rules = route(1, &[]);
+        with_rules.rules.forwarding.compress = true;
+
+        for (pattern, host, is_always_searched) in
+            [("2.a.test", "2.a.test", false), ("b.test", "b.test", true), ("*.b.test", "www.b.test", true)]
+        {
+            let routes = [("a.test", route(1, &[])), (pattern, with_rules.clone())];
+
+            let compiled = registry().compile(&RoutingTable { has_rules: true, ..table(1, &routes) });
+
+            assert_eq!(compiled.has_unnumbered_rules, is_always_searched, "{pattern}");
+            assert!(compiled.lookup_with_rules(host).is_some(), "{pattern}");
+            assert!(compiled.lookup_with_rules("a.test").is_none(), "{pattern}");
+        }
     }
 
     #[test]
