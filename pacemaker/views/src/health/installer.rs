@@ -12,6 +12,9 @@ use crate::health::{PageSource, source_in};
 
 /// The names of the directories and pages in which applications are installed.
 const INSTALLER_NAMES: [&str; 5] = ["install", "installation", "installer", "setup", "setup-config"];
+/// The directories of manuals, whose first chapter often has the name of an installer.
+const MANUAL_NAMES: [&str; 9] =
+    ["doc", "docs", "documentation", "getting-started", "guide", "guides", "help", "manual", "tutorial"];
 
 /// The first pages of a release that the leader requests.
 #[derive(Clone, Debug)]
@@ -31,8 +34,10 @@ pub struct InstallerSearch {
 /// True for a path such as `/setup.php`. The cluster never requests it: some installers belong to their first visitor,
 /// and would lock the user out.
 pub fn is_installer(path: &str) -> bool {
-    let is_installer_name = |name: &str| INSTALLER_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known));
-    path.split(['/', '.']).any(is_installer_name)
+    let has_name =
+        |names: &[&str]| path.split(['/', '.']).any(|part| names.iter().any(|name| part.eq_ignore_ascii_case(name)));
+    let is_manual = has_name(&MANUAL_NAMES) && !has_name(&["php"]);
+    has_name(&INSTALLER_NAMES) && !is_manual
 }
 
 /// The first releases that run, and whose requests are held until they have been searched.
@@ -97,6 +102,9 @@ mod tests {
             ("/wp-admin/install.php", true),
             ("/wp-admin/setup-config.php", true),
             ("/Install/index.php", true),
+            ("/docs/install.php", true),
+            ("/docs/installation", false),
+            ("/en/getting-started/setup.html", false),
             ("/login", false),
             ("/installments", false),
         ] {
