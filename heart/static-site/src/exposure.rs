@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use common::application::public_files;
 use common::assignment::AssignedInstance;
+use common::routing_table::is_below;
 use package::SensitiveContent;
 
 use super::{Site, secret};
@@ -14,6 +15,11 @@ use super::{Site, secret};
 pub(super) const KEPT_OPTION: &str = "--kept";
 /// The option of `pm static` for each entry of `public_files`.
 pub(super) const PUBLIC_OPTION: &str = "--public";
+
+/// The directories with the code of WordPress. A site keeps them so that it can update itself.
+const CODE_DIRECTORIES: [&str; 4] = ["wp-admin", "wp-content/plugins", "wp-content/themes", "wp-includes"];
+/// The names of the directories whose kept scripts do not run. Other kept directories may have the site's own code.
+const UPLOAD_DIRECTORIES: [&str; 2] = ["storage", "uploads"];
 
 /// The options that tell the server of an instance which files are kept, and which are published on purpose.
 pub fn exposure_arguments(assigned: &AssignedInstance) -> Vec<String> {
@@ -86,8 +92,19 @@ impl ExposureRules {
             }
         }
 
-        let is_upload = !public_files::has_page(&self.public_files, &url_path) && self.is_kept(relative)?;
-        Ok(if is_upload { Exposure::Upload } else { Exposure::Public })
+        Ok(if self.is_upload(relative)? { Exposure::Upload } else { Exposure::Public })
+    }
+
+    /// True for a PHP script that must not run, because a visitor may have uploaded it.
+    pub(super) fn is_uploaded_script(&self, relative: &str) -> io::Result<bool> {
+        let is_among_uploads = relative.split('/').any(|name| UPLOAD_DIRECTORIES.contains(&name));
+        Ok(is_among_uploads && self.is_upload(relative)?)
+    }
+
+    fn is_upload(&self, relative: &str) -> io::Result<bool> {
+        let is_code = self.has_php && CODE_DIRECTORIES.iter().any(|directory| is_below(relative, directory));
+        let is_listed = public_files::has_page(&self.public_files, &format!("/{relative}"));
+        Ok(!is_code && !is_listed && self.is_kept(relative)?)
     }
 
     /// Compares real paths, because frameworks link to their uploads from the public directory.
@@ -105,5 +122,40 @@ impl ExposureRules {
             }
         }
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn site_that_keeps_its_code_runs_that_code_but_no_uploads() {
+        let project = tempfile::tempdir().unwrap();
+        let rules = ExposureRules::of(&Site {
+            project: project.path().to_owned(),
+            php: Some("php-fpm".into()),
+            kept: vec!["wp-content".into()],
+            public_files: vec!["/wp-content/uploads/own".to_owned()],
+            ..Site::default()
+        });
+
+        for (name, is_upload, is_refused) in [
+            ("uploads/form.php", false, false),
+            ("wp-content/cron.php", true, false),
+            ("wp-content/plugins/shop/uploads/form.php", false, false),
+            ("wp-content/themes/plain/frame.html", false, false),
+            ("wp-content/uploads/2027/photo.php", true, true),
+            ("wp-content/uploads/own/thumbnail.php", false, false),
+        ] {
+            let path = project.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "").unwrap();
+
+            assert_eq!(rules.is_upload(name).unwrap(), is_upload, "{name}");
+            assert_eq!(rules.is_uploaded_script(name).unwrap(), is_refused, "{name}");
+        }
     }
 }

@@ -150,6 +150,19 @@ impl Root {
         }
     }
 
+    /// True if the script at `relative` may run. Logs the reason if it may not.
+    pub(super) fn may_run(&self, relative: &str) -> bool {
+        match self.exposure.is_uploaded_script(relative) {
+            Ok(false) => return true,
+            Ok(true) => super::log(&format!(
+                "paasmaker: {relative:?} does not run, because a visitor may have uploaded it; if it is your own, add \
+                 its URL's path to `public_files`"
+            )),
+            Err(error) => log_unreadable(relative, &error),
+        }
+        false
+    }
+
     /// The type of `relative`.
     pub(super) fn kind(&self, relative: &str) -> Option<PathKind> {
         let (_, metadata) = self.try_open(relative)?;

@@ -56,11 +56,12 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
         Some(script) => !script.is_front,
         None => files.root.kind(&names.join("/")).is_some(),
     };
-    match files.rules().outcome(names, exists) {
+    let chosen = match files.rules().outcome(names, exists) {
         Some(RuleOutcome::File(_, target)) => self::script(&files.root, &target).filter(|script| !script.is_front),
         Some(RuleOutcome::Redirect(..)) => None,
         None => script,
-    }
+    };
+    chosen.filter(|script| files.root.may_run(&script.file))
 }
 
 /// The script for a path; none for other files, and for missing files without a front controller.
