@@ -1,5 +1,6 @@
 //! The body of a request as approvers read it: one line for each member, without the values of secrets.
 
+use common::credentials::references::is_secret_variable;
 use common::secret::{MASK, is_secret_name, texts_to_mask};
 use reqwest::Url;
 use serde_json::Value;
@@ -25,6 +26,15 @@ pub(super) enum UrlPaths {
 /// The lines for a body. Nested members have names such as `bucket.url`.
 pub(super) fn body_details(body: &Value, urls: UrlPaths) -> Vec<String> {
     member_details(&[], body, urls)
+}
+
+/// Hides the new values of variables that already are secrets: they stay secrets, whatever they look like.
+pub(super) fn hide_variables<'a>(body: &mut Value, names: impl Iterator<Item = &'a str>) {
+    for name in names {
+        if let Some(Value::String(text)) = body.get_mut("variables").and_then(|variables| variables.get_mut(name)) {
+            MASK.clone_into(text);
+        }
+    }
 }
 
 fn member_details(path: &[&str], value: &Value, urls: UrlPaths) -> Vec<String> {
@@ -74,7 +84,9 @@ fn is_secret(path: &[&str], text: &str) -> bool {
     }
 
     match path {
-        ["variables", name] => is_secret_name(name) || !texts_to_mask(name, text).is_empty(),
+        ["variables", name] => {
+            is_secret_name(name) || is_secret_variable(name, text) || !texts_to_mask(name, text).is_empty()
+        }
         [.., name] => is_secret_name(name),
         [] => true,
     }
@@ -121,6 +133,7 @@ mod tests {
             (json!({ "variables": { "COLOR": "green" } }), "variables.COLOR: green"),
             (json!({ "variables": { "COLOR": null } }), "variables.COLOR: (removed)"),
             (json!({ "variables": { "API_KEY": "sesame" } }), "variables.API_KEY: •••"),
+            (json!({ "variables": { "STRIPE": "sk_test_4711" } }), "variables.STRIPE: •••"),
             (json!({ "secrets": { "COLOR": "sesame" } }), "secrets.COLOR: •••"),
             (json!({ "bucket": { "secret": "sesame" } }), "bucket.secret: •••"),
             (json!({ "keys": { "private_key": "sesame" } }), "keys.private_key: •••"),
@@ -131,6 +144,15 @@ mod tests {
         ] {
             assert_eq!(body_details(&body, UrlPaths::Shown), [shown]);
         }
+    }
+
+    #[test]
+    fn approvers_do_not_see_the_new_value_of_a_secret_that_is_set_as_a_variable() {
+        let mut body = json!({ "variables": { "COLOR": "green", "DOOR": "sesame" } });
+
+        hide_variables(&mut body, ["DOOR", "GATE"].into_iter());
+
+        assert_eq!(body_details(&body, UrlPaths::Shown), ["variables.COLOR: green", "variables.DOOR: •••"]);
     }
 
     #[test]

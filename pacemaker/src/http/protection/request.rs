@@ -13,7 +13,7 @@ use common::api::services::PlanRequest;
 use common::api::users::{self, InviteUser, SetRole};
 use common::digest::Digest;
 use common::frames::{FrameKind, frame};
-use common::id::{ApplicationId, TokenId, WorkspaceStub};
+use common::id::{ApplicationId, TokenId, VariableName, WorkspaceStub};
 use common::time::Timestamp;
 use common::user::UserName;
 use futures_util::{StreamExt as _, stream};
@@ -29,7 +29,7 @@ use pacemaker_views::protection::{self, changes};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::details::{UrlPaths, body_details, detail};
+use super::details::{UrlPaths, body_details, detail, hide_variables};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 use crate::http::runs::first_frame;
@@ -228,6 +228,11 @@ impl GuardedRequest {
         if let Some(members) = body.as_object_mut() {
             members.retain(|name, _| !VOLATILE_MEMBERS.contains(&name.as_str()));
         }
+        let stub = self.parameter::<WorkspaceStub>("workspace");
+        for workspace in state.workspaces().iter().filter(|workspace| Some(&workspace.stub) == stub.as_ref()) {
+            hide_variables(&mut body, workspace.secrets.iter().map(VariableName::as_str));
+        }
+
         let has_secret_url = [log_drains::ADD.path, notifications::ADD.path].contains(&self.route);
         details.extend(body_details(&body, if has_secret_url { UrlPaths::Secret } else { UrlPaths::Shown }));
         details
