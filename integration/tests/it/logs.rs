@@ -9,7 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use crate::support::deploy;
 
-/// Two servers that log the path of each request, and drop the connection for `/crash`.
+/// Two servers that log the path of each request, and drop the connection for `/crash`. They do not log `/`, which the
+/// cluster requests too.
 pub(crate) fn logging_app(name: &str) -> Result<TestApp> {
     let mut application = TestApp::command(name, "python3 -u app.py")?;
     let code = "
@@ -17,7 +18,8 @@ import http.server, os
 class Handler(http.server.BaseHTTPRequestHandler):
     def log_message(*_): pass
     def do_GET(self):
-        print('saw', self.path)
+        if self.path != '/':
+            print('saw', self.path)
         if self.path != '/crash':
             self.send_response(204)
             self.end_headers()
