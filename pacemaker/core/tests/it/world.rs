@@ -327,7 +327,7 @@ impl World {
     }
 
     /// Advances the jobs that wait for a backup before their release commands.
-    fn step_release_backups(&mut self) {
+    pub(crate) fn step_release_backups(&mut self) {
         for job in Vec::from_iter(releases::waiting_jobs(&self.state)) {
             let step = if self.orders_release_backups {
                 releases::next_step(&self.state, job, self.now)

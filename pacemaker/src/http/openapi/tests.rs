@@ -213,7 +213,8 @@ impl Comparison<'_> {
             self.compare_schema((choice, &new["anyOf"][index]), direction, location, depth + 1);
         }
 
-        if old["type"] != new["type"] && old.get("type").is_some() {
+        let has_become_optional = direction == Direction::Request && new["type"] == json!([old["type"], "null"]);
+        if old["type"] != new["type"] && !has_become_optional && old.get("type").is_some() {
             self.missing.push(format!("{location}: {}", old["type"]));
         }
     }

@@ -2,6 +2,7 @@
 
 use common::api::workspaces::WorkspaceChange;
 use common::job::JobState;
+use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::time::Span;
 use common::workspace::WorkspaceLimits;
@@ -109,8 +110,8 @@ fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
 }
 
 #[test]
-fn workspace_variable_with_a_password_in_a_url_is_refused() {
-    let mut world = World::new(66, 1);
+fn workspace_variable_with_a_password_in_a_url_is_refused_until_the_cluster_can_seal_it() {
+    let mut world = World::with_protocol(ProtocolVersion::PREVIOUS, 66, 1);
     let url = format!("postgres://app:{SECRET}@db.example.com/app");
 
     let refusal = submit(&mut world, &workspace_variable("STORE", &url)).unwrap_err();

@@ -108,6 +108,7 @@ fn writers_restart_with_the_kept_path_even_if_the_release_is_aborted() {
     let spec = with_kept_path(with_release(hello(2)));
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
     make_service(&mut world, job);
+    world.step_release_backups();
     world.answer_searches(Some(&[]));
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();

@@ -6,8 +6,9 @@ use common::id::JobId;
 use common::job::JobState;
 use common::manifest::declines_backups;
 use common::manifest::service::{FILESYSTEM, POSTGRES};
+use common::node::Role;
 use common::time::Span;
-use pacemaker_core::command::{Command, PromoteVersion, RecordBackup, RecordServices, Restart};
+use pacemaker_core::command::{Command, PromoteVersion, RecordBackup, RecordServices, RegisterNode, Restart};
 use pacemaker_core::data::backups::releases::ReleaseBackupStep;
 use pacemaker_core::data::backups::{self, BackupTask};
 use pacemaker_core::lookups::copies;
@@ -20,6 +21,7 @@ use super::buckets::use_bucket;
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, shop};
 use super::migrations::with_migration;
 use super::{archives, job_of};
+use crate::generators::node;
 use crate::world::{Behaviour, World};
 
 /// A running application with one service and release commands, and its spec.
@@ -181,6 +183,7 @@ fn frequent_deployments_displace_neither_other_backups_nor_the_one_before_a_fail
 #[test]
 fn backup_that_the_bucket_lacks_lets_the_release_continue_with_a_warning() {
     let (mut world, spec) = running(POSTGRES);
+    world.apply(&Command::RegisterNode(RegisterNode { description: node(99, &[Role::Pacemaker]) })).unwrap();
     world.apply(&use_bucket("s3://backups", &[])).unwrap();
 
     let (job, _) = deploy(&mut world, &spec);
