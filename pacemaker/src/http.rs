@@ -83,9 +83,10 @@ mod why;
 mod workspaces;
 mod written_files;
 
-pub(crate) use self::keep::{check_space, hidden_files, search_data};
+pub(crate) use self::keep::{hidden_files, search_data};
 pub(crate) use self::log_search::masked_requests;
 pub(crate) use self::written_files::backups::{keeping_deletion, nightly_keeping};
+pub(crate) use self::written_files::check_space;
 
 use std::any::Any;
 use std::collections::BTreeMap;

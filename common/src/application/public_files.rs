@@ -1,7 +1,5 @@
 //! The files that a site publishes on purpose (`public_files`), by the paths of their URLs.
 
-use crate::routing_table::is_below;
-
 /// The key in a manifest, and of `pm set`.
 pub const KEY: &str = "public_files";
 
@@ -17,9 +15,4 @@ pub fn normalize(path: &str) -> String {
 /// also publish the dump that is saved there next year.
 pub fn has_file(public_files: &[String], path: &str) -> bool {
     public_files.iter().any(|public| public == path)
-}
-
-/// True if the kept page at `path` may run scripts, because it or one of its directories is listed.
-pub fn has_page(public_files: &[String], path: &str) -> bool {
-    public_files.iter().any(|public| is_below(path, public.trim_end_matches('/')))
 }

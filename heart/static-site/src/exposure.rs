@@ -103,7 +103,9 @@ impl ExposureRules {
 
     fn is_upload(&self, relative: &str) -> io::Result<bool> {
         let is_code = self.has_php && CODE_DIRECTORIES.iter().any(|directory| is_below(relative, directory));
-        let is_listed = public_files::has_page(&self.public_files, &format!("/{relative}"));
+        let url_path = format!("/{relative}");
+        // A page may run scripts if it or one of its directories is listed.
+        let is_listed = self.public_files.iter().any(|public| is_below(&url_path, public.trim_end_matches('/')));
         Ok(!is_code && !is_listed && self.is_kept(relative)?)
     }
 

@@ -33,8 +33,8 @@ use crate::http::deployments::{self, job_started};
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::IdempotencyKey;
-use crate::http::keep::check_space;
 use crate::http::written_files::backups::keeping_deletion;
+use crate::http::written_files::check_space;
 use crate::http::written_files::propose_checked;
 
 /// Replaces the name of an application that the caller may not see.

@@ -17,7 +17,6 @@ use pacemaker_core::kept_paths;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::kept_paths::{due_search, nodes_of_writers};
 use pacemaker_core::records::applications::Application;
-use pacemaker_views::deployment::kept_paths::check_space_to_keep;
 use pacemaker_views::kept_paths::written::WrittenFilesRule;
 use serde_json::json;
 
@@ -26,6 +25,7 @@ use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::scopes::find_application;
+use crate::http::written_files::check_space;
 use crate::http::written_files::search::{ask, search_instances};
 
 /// The most files that a message names.
@@ -215,10 +215,4 @@ fn notice(message: String) -> Notice {
 
 fn refusal(reason: &str) -> Failure {
     Failure::unprocessable("invalid", "The path cannot be kept.", format!("The path cannot be kept: {reason}."))
-}
-
-/// Refuses to begin keeping paths on a node that has no space for their files.
-pub(crate) async fn check_space(api: &Api, id: ApplicationId) -> ApiResult<()> {
-    let reports = api.reports().await?;
-    Ok(api.read(|state| check_space_to_keep(state, &reports, id))?)
 }

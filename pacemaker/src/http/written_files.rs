@@ -10,7 +10,7 @@ use common::api::comparison::Difference;
 use common::application::keep::{COST_NOTICE, FILE_VERSIONS, FileVersion};
 use common::application::written::{FILES_NOT_KEPT, NOTICE_HEADER};
 use common::digest::Digest;
-use common::id::JobId;
+use common::id::{ApplicationId, JobId};
 use futures_util::future::join_all;
 use http::HeaderName;
 use http::header::RETRY_AFTER;
@@ -18,6 +18,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_views::definition::baseline::apply_next;
 use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance, awaited_keeping};
+use pacemaker_views::deployment::kept_paths::check_space_to_keep;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -26,7 +27,6 @@ use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::comparison::{is_dry_run, is_try_out, set_question};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::keep::check_space;
 
 /// The longest wait of one request for a job that keeps files. After a few seconds, clients try another pacemaker.
 const KEEPING_WAIT: Duration = Duration::from_secs(2);
@@ -153,6 +153,12 @@ async fn begin_keeping(api: &Api, keep: KeepPaths, cause: &Command) -> ApiResult
     // This is not a part of the request's comparison, and loses nothing that would need consent.
     let outcome = api.proposer.propose(command).await??;
     Ok(if let Outcome::Job { job, .. } = outcome { Some(job) } else { None })
+}
+
+/// Refuses to begin keeping paths on a node that has no space for their files.
+pub(crate) async fn check_space(api: &Api, id: ApplicationId) -> ApiResult<()> {
+    let reports = api.reports().await?;
+    Ok(api.read(|state| check_space_to_keep(state, &reports, id))?)
 }
 
 /// The refusal that makes a client print its text, and repeat the request.

@@ -143,7 +143,8 @@ async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
     assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["3 --signups closed -v", "42"]);
     assert_eq!(variable(shop, "db", "VERSION").await?, "16");
 
-    pm(shop, "rollback shop").await?;
+    // The import has sealed the earlier options, so bringing them back needs consent.
+    pm(shop, "rollback shop --yes").await?;
     assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["2 --signups open", "42"]);
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::points::{BACKUP_WAIT, pending_failure};
 use crate::auth::random::random_key;
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
-use crate::http::keep::check_space;
+use crate::http::written_files::check_space;
 use crate::http::written_files::search::search_instances;
 
 /// The files of a protected application that a request reaches, and that its point would lack.

@@ -6,6 +6,7 @@ use common::job::{Job, JobKind};
 use pacemaker_core::definition::compare::{self, Effect};
 use pacemaker_core::lookups::definitions::{self, definition_of};
 use pacemaker_core::records::applications::{Application, Version};
+use pacemaker_core::records::backups::{Backup, Backups};
 use pacemaker_core::records::users::PLATFORM;
 use pacemaker_core::{State, managed_servers};
 
@@ -18,7 +19,7 @@ pub(super) fn revived_secrets(change: &ReleaseChange<'_>) -> Vec<Effect> {
     keys.iter().map(|key| revived_secret(key, advice)).collect()
 }
 
-/// The warning if the next release has code that last ran before a safe update.
+/// The warning if the next release has code that last ran before a safe update, unless the data has been restored since.
 pub(super) fn migrated_data(change: &ReleaseChange<'_>) -> Option<Effect> {
     let ReleaseChange { state, application, current, next } = *change;
     let has_same_code =
@@ -33,11 +34,16 @@ pub(super) fn migrated_data(change: &ReleaseChange<'_>) -> Option<Effect> {
     let (update, set) =
         application.update_sets.iter().find(|(update, _)| last_use < **update && **update <= current.number)?;
 
-    let has_backup = application
-        .backups
-        .values()
-        .flat_map(|backups| &backups.kept)
-        .any(|backup| backup.set.is_some_and(|backup_set| backup_set.number == *set));
+    let is_in_set = |backup: &Backup| backup.set.is_some_and(|backup_set| backup_set.number == *set);
+    let services = Vec::from_iter(application.backups.values().filter(|backups| backups.kept.iter().any(is_in_set)));
+    let has_backup = !services.is_empty();
+
+    let updated_at = application.versions.get(update).map(|version| version.created);
+    let is_restored = |backups: &&Backups| updated_at.is_some() && backups.replaced_at > updated_at;
+    if has_backup && services.iter().all(is_restored) {
+        return None;
+    }
+
     let remedy = if has_backup {
         let name = state.application_argument(application.id);
         format!(

@@ -182,9 +182,10 @@ fn job_that_declines_its_backup_makes_none_of_the_files_that_it_finds() {
     serve_until(&mut world, |world| due_search(&world.state, job).is_some());
     world.answer_searches(Some(&paths(&DATA)));
 
-    assert!(world.job(job).steps.iter().any(|step| step.name == StepName::Release && step.started.is_some()));
-    assert!(backups::pending_orders(&world.state).is_empty());
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
+    let application = application(&world, DEFAULT);
+    assert_eq!(application.keep, paths(&DATA));
+    assert!(application.backups.values().all(|backups| backups.orders == 0), "{:#?}", application.backups);
 }
 
 #[test]
