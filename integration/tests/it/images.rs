@@ -94,7 +94,7 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
     })
     .await?;
 
-    let restarted = dev.pm(&["restart", "site"]).await?.success()?.stderr;
+    let restarted = dev.pm(&["restart", "site", "--yes"]).await?.success()?.stderr;
     dev.pm(&["keep", "site", "/srv/a.txt"]).await?.failure()?;
     pm(&dev, "keep site /srv/note").await?;
 
@@ -357,7 +357,7 @@ mod gate {
         .await?;
 
         drop(registry);
-        pm(&dev, "rollback site").await?;
+        pm(&dev, "rollback site --yes").await?;
         assert_eq!(run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?, "2\nstored\n");
 
         pm(&dev, "service restore site image-volumes --yes").await?;

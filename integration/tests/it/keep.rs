@@ -13,7 +13,8 @@ const NOTES: &str = r#"
 import http.server, os, sqlite3
 class Notes(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        db = sqlite3.connect("db.sqlite3")
+        # The cluster's own visits create no database.
+        db = sqlite3.connect("db.sqlite3" if self.path == "/add" or os.path.exists("db.sqlite3") else ":memory:")
         db.execute("create table if not exists note (text)")
         if self.path == "/add":
             with db: db.execute("insert into note values ('x')")

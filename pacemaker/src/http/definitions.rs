@@ -34,8 +34,8 @@ use super::error::{ApiResult, Failure};
 use super::extract::IdempotencyKey;
 use super::scopes::find_application;
 use super::values::{invalid, new_value};
-use super::written_files::propose_checked;
-use super::{Api, images, keep};
+use super::written_files::{check_space, propose_checked};
+use super::{Api, images};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -69,7 +69,7 @@ pub(super) async fn propose(api: &Api, key: IdempotencyKey, mut define: Define) 
     if define.wanted.kept_paths() != define.before.kept_paths()
         && let Some(id) = api.read(|state| Some(state.deployed_to(&define.workspace, &define.application)?.id))
     {
-        keep::check_space(api, id).await?;
+        check_space(api, id).await?;
     }
 
     define.cron_key = Some(cron_key()?);
