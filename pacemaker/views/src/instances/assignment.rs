@@ -185,6 +185,13 @@ fn refuses_debugger(state: &State, TypeRef { application, version, spec }: TypeR
         return false;
     }
 
+    // Going back takes a new release if secrets have been replaced, and must work in an emergency.
+    let is_other_code = application.current_version().is_some_and(|current| current.original() != version.original());
+    let has_served = |earlier: &Version| !earlier.is_untried && earlier.original() == version.original();
+    if is_other_code && application.versions.values().any(has_served) {
+        return false;
+    }
+
     let record = application.job.and_then(|job| state.job_records().get(&job));
     let has_author = record.is_some_and(|record| record.job.by.is_some());
     let is_first = application.current.or(application.previous).is_none();
