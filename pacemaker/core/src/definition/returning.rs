@@ -35,11 +35,32 @@ pub fn definition_at(state: &State, application: &Application, point: &ReturnPoi
     wanted.domains.retain(|name, _| state.claims.get(name.as_str()).is_none_or(|owner| *owner == application.id));
     // The copy of its data has ended by now.
     wanted.stopped.take_if(|stopped| *stopped >= Stopped::Publishing);
+    keep_found_paths(application, &mut wanted);
 
     // Code that has been deployed cannot be taken away again.
     match application.current_version() {
         Some(release) if wanted.code.is_none() => definitions::rolled_back(wanted, release),
         _ => wanted,
+    }
+}
+
+/// Adds the paths that were found after the point. The instances had these files at the point too, so a release without
+/// the paths would start without them.
+fn keep_found_paths(application: &Application, wanted: &mut Definition) {
+    let Some(protection) = &application.protection else { return };
+    let Some(code) = &mut wanted.code else { return };
+
+    for path in &protection.found_paths {
+        if !application.keep.contains(path) || code.spec.persists(&path.to_string()) {
+            continue;
+        }
+
+        // If the path conflicts with the earlier code, the comparison warns that it is no longer kept.
+        let mut spec = code.spec.clone();
+        if spec.add_kept_paths(std::slice::from_ref(path)).is_ok() {
+            code.spec = spec;
+            wanted.keep.push(path.clone());
+        }
     }
 }
 

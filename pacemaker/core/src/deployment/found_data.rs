@@ -4,8 +4,9 @@
 //! then lets the hearts search, and records their answers in the log.
 
 use common::application::keep::{self, KeptPath};
-use common::id::{InstanceId, JobId, NodeId};
+use common::id::{ApplicationId, InstanceId, JobId, NodeId};
 use common::plan::PlanItem;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::files::bind_to_written_files;
@@ -127,6 +128,19 @@ pub fn keepable_data(
     (may_keep && !paths.is_empty()).then_some(FoundData { paths, version, writers })
 }
 
+/// Adds found paths to an application's definition, and to those of its points.
+pub(super) fn add_found_paths(change: &mut Transition<'_>, id: ApplicationId, paths: &[KeptPath]) {
+    let stays_kept_at_points = change.state.supports(Feature::FoundFilesInBackups);
+    let Some(application) = change.application(id) else { return };
+    application.keep.retain(|kept_path| !kept_path.is_in(paths));
+    application.keep.extend(paths.iter().cloned());
+
+    if stays_kept_at_points && let Some(protection) = &mut application.protection {
+        protection.found_paths.retain(|path| !path.is_in(paths) && application.keep.contains(path));
+        protection.found_paths.extend(paths.iter().cloned());
+    }
+}
+
 /// Adds the found paths to a version that its job is going to make current. None if there is nothing to keep.
 fn keep_found_data(change: &mut Transition<'_>, KeepFoundData { job, results }: &KeepFoundData) -> Option<()> {
     let target = change.state.jobs.get(job)?.target();
@@ -142,10 +156,9 @@ fn keep_found_data(change: &mut Transition<'_>, KeepFoundData { job, results }: 
 
     // The steps of a new version begin the carry-over as late as possible. Any other version needs it now.
     let is_new = version.is_untried && version.instances.is_empty();
-    let application = change.application(target.application)?;
-    application.keep.retain(|kept_path| !kept_path.is_in(&paths));
-    application.keep.extend(paths.iter().cloned());
+    add_found_paths(change, target.application, &paths);
 
+    let application = change.application(target.application)?;
     let carry_over = &mut application.carry_over;
     if has_choice && carry_over.preferred.is_none_or(|(version, _)| version != target.version) {
         carry_over.preferred = Some((target.version, preferred));

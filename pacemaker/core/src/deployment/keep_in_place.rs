@@ -13,7 +13,7 @@ use common::plan::PlanItem;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::found_data::{FoundData, SearchResult, keepable_data};
+use super::found_data::{FoundData, SearchResult, add_found_paths, keepable_data};
 use crate::applications::checks::check_idle;
 use crate::applications::delete::DeleteApplication;
 use crate::jobs::lifecycle::begin_job;
@@ -147,9 +147,8 @@ pub fn is_running(state: &State, version: &Version, id: InstanceId) -> bool {
 
 fn begin_keeping(change: &mut Transition<'_>, files: &KeepableFiles) {
     let target = files.target;
+    add_found_paths(change, target.application, &files.paths);
     if let Some(application) = change.application(target.application) {
-        application.keep.retain(|kept_path| !kept_path.is_in(&files.paths));
-        application.keep.extend(files.paths.iter().cloned());
         application.exclusive_owner = application.current;
 
         let preferred = if files.writers.len() > 1 { files.writers.first() } else { None };

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::protection::{ApprovalView, ReturnPoint};
+use common::application::keep::KeptPath;
 use common::digest::Digest;
 use common::id::ServiceName;
 use common::rules::is_default;
@@ -34,6 +35,9 @@ pub struct Protection {
     /// The requests that wait for the backups of their points.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) waiting: Vec<WaitingRequest>,
+    /// The paths that the cluster has begun to keep by itself. Their files are older, so they stay kept at any point.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) found_paths: Vec<KeptPath>,
 }
 
 impl Protection {

@@ -12,8 +12,10 @@ use pacemaker_views::data::backups::nightly::due_nightly;
 use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
 use pacemaker_views::definition::found_files::due_tonight;
 
+use super::points::{return_to, shop, shop_manifest};
 use super::{
-    DEFAULT, application, begin, definition, finish, manifest, processes, requests, run, serve_until, world_with,
+    DEFAULT, application, begin, definition, deploy, finish, manifest, processes, requests, run, serve_until,
+    world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -186,6 +188,22 @@ fn job_that_declines_its_backup_makes_none_of_the_files_that_it_finds() {
     let application = application(&world, DEFAULT);
     assert_eq!(application.keep, paths(&DATA));
     assert!(application.backups.values().all(|backups| backups.orders == 0), "{:#?}", application.backups);
+}
+
+#[test]
+fn files_that_were_found_after_a_point_stay_kept_at_that_point() {
+    let mut world = shop();
+    deploy(&mut world, DEFAULT, &shop_manifest("crons: [{runspec: '* * * * *', uri: /wipe}]"));
+    let change = CheckedChange::of_nightly_backup(&world.state, application(&world, DEFAULT).id).unwrap();
+    let FileDecision::KeepInPlace(keep) = decide(&change, &["db.sqlite3"], &[]) else { panic!("nothing is kept") };
+    let job = begin(&mut world, &Command::KeepInPlace(keep), Behaviour::Good);
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
+
+    let comparison = run(&mut world, |world| Ok(return_to(world, 1, false)));
+
+    assert!(!comparison.iter().any(|effect| effect.text.contains("no longer keeps")), "{comparison:#?}");
+    assert!(application(&world, DEFAULT).current_version().unwrap().spec.persists("db.sqlite3"));
+    assert_eq!(application(&world, DEFAULT).keep, paths(&["db.sqlite3"]));
 }
 
 #[test]
