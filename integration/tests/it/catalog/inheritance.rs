@@ -40,14 +40,14 @@ async fn volume_inherits_the_kept_files_as_they_are_after_a_failed_update() -> R
     let working = IMAGE.replace("RESULT", "true");
 
     let refused = deploy(&working, &["--no-promote"]).await?.failure()?.stderr;
-    deploy(&IMAGE.replace("RESULT", "false"), &[]).await?.failure()?;
+    deploy(&IMAGE.replace("RESULT", "false"), &["--yes"]).await?.failure()?;
     eventually("the old release is back", async || {
         dev.application("site").await.ok()?.job.is_none().then_some(())?;
         note().await.filter(|text| text == "first\n")
     })
     .await?;
     pm(&dev, "run site -- sh -c 'echo second >> data/files/inner/note'").await?;
-    deploy(&working, &[]).await?.success()?;
+    deploy(&working, &["--yes"]).await?.success()?;
 
     assert!(refused.contains("leave out --no-promote"), "{refused}");
     assert_eq!(note().await.as_deref(), Some("first\nsecond\nmigrated\n"));

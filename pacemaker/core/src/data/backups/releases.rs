@@ -108,7 +108,8 @@ pub fn waiting_job(state: &State, job: JobId) -> Option<&JobRecord> {
 pub(crate) fn await_found_files(change: &mut Transition<'_>, job: JobId) -> bool {
     let state = &*change.state;
     let Some(record) = state.jobs.get(&job) else { return false };
-    let was_declined = record.backup == Some(ReleaseBackup::Ended { was_declined: true });
+    let was_declined =
+        matches!(record.backup, Some(ReleaseBackup::Declined | ReleaseBackup::Ended { was_declined: true }));
     let target = record.target();
     let Some(application) = state.applications.get(&target.application) else { return false };
     let has_process =
