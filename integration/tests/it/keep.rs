@@ -14,7 +14,7 @@ import http.server, os, sqlite3
 class Notes(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         # The cluster's own visits create no database.
-        db = sqlite3.connect("db.sqlite3" if self.path == "/add" or os.path.exists("db.sqlite3") else ":memory:")
+        db = sqlite3.connect("db.sqlite3" if self.path != "/" or os.path.exists("db.sqlite3") else ":memory:")
         db.execute("create table if not exists note (text)")
         if self.path == "/add":
             with db: db.execute("insert into note values ('x')")
@@ -92,7 +92,7 @@ async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<(
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     counts(&dev, "/add").await?;
     dev.pm(&["restart", "notes"]).await?.success()?;
-    counts(&dev, "/").await?;
+    counts(&dev, "/count").await?;
     dev.pm(&["keep", "notes", "db.sqlite3"]).await?.failure()?;
 
     let secrets = std::fs::read(dev.data().join("secrets.json"))?;
@@ -132,7 +132,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     .await?;
     pm("scale notes web=1").await?;
     // This request creates an empty database.
-    assert_eq!(counts(&dev, "/").await?, "0 0 0");
+    assert_eq!(counts(&dev, "/count").await?, "0 0 0");
     pm("env set notes COLOR=blue").await?;
 
     let refused = dev.pm(&["keep", "notes", "db.sqlite3"]).await?.failure()?.stderr;

@@ -54,6 +54,7 @@ async fn deploy_shop(dev: &DevProcess) -> Result<ApplicationId> {
         &format!("deploy {}", scripts_dir().display()),
         "env set shop API_KEY=other",
         "env set shop API_KEY=fresh",
+        "release start shop 2 --yes",
         "domain add shop old.localhost",
         "cron add shop old @daily --command true",
     ] {

@@ -143,9 +143,12 @@ async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
     assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["3 --signups closed -v", "42"]);
     assert_eq!(variable(shop, "db", "VERSION").await?, "16");
 
-    // The import has sealed the earlier options, so bringing them back needs consent.
-    pm(shop, "rollback shop --yes").await?;
-    assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["2 --signups open", "42"]);
+    // The options came from `.env`, so they are a secret, and keep their new value.
+    let output = shop.dev.pm(&["rollback", "shop"]).await?.success()?;
+    assert!(format!("{}{}", output.stdout, output.stderr).contains("`OPTIONS`"), "{}", output.stderr);
+    assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["3 --signups closed -v", "42"]);
+    assert_eq!(variable(shop, "db", "VERSION").await?, "15");
+
     Ok(())
 }
 

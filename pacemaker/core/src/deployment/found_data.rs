@@ -14,10 +14,11 @@ use crate::data::backups::releases::await_found_files;
 use crate::job_steps;
 use crate::jobs::lifecycle::touch_job;
 use crate::jobs::story;
-use crate::kept_paths::{add_kept_paths, bind_versions_to_node};
+use crate::kept_paths::{add_kept_paths, begin_carry_over, bind_versions_to_node};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::kept_paths;
 use crate::records::applications::{Application, Version};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::services::{remember_services, service_credentials};
 use crate::state::State;
@@ -53,7 +54,9 @@ impl LogCommand for KeepFoundData {
         }
 
         let awaits_backup = keep_found_data(change, self).is_some() && await_found_files(change, self.job);
-        if !awaits_backup {
+        if awaits_backup && let Some(target) = change.state.jobs.get(&self.job).map(JobRecord::target) {
+            begin_carry_over(change, target);
+        } else {
             job_steps::begin_step(change, self.job, step);
         }
         touch_job(change, self.job);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
 use common::protocol::Feature;
-use common::secret::is_secret_name;
 use common::settings::VariableName;
 
 use crate::records::applications::{Application, Version};
@@ -69,9 +68,7 @@ fn update_secrets(
     let mut names = BTreeSet::new();
     for (name, value) in values {
         let Some(current) = current_values.get(name) else { continue };
-        // An import seals every value, so one that has been made readable since was probably never a secret.
-        let was_secret = value.is_secret(name.as_str()) && is_secret_name(name.as_str());
-        if *value != *current && (was_secret || current.is_secret(name.as_str())) {
+        if *value != *current && (value.is_secret(name.as_str()) || current.is_secret(name.as_str())) {
             value.clone_from(current);
             names.insert(name.clone());
         }

@@ -21,7 +21,6 @@ use crate::data::backups::plans::backups_mut;
 use crate::data::backups::{nightly, submit_order};
 use crate::jobs::lifecycle::{end_and_undo, touch_job};
 use crate::jobs::story;
-use crate::kept_paths::begin_carry_over;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{backups, copies, data_owners, migrations, service_kinds};
 use crate::records::applications::{Application, Version};
@@ -103,8 +102,8 @@ pub fn waiting_job(state: &State, job: JobId) -> Option<&JobRecord> {
     (application.job == Some(job) && migrations::awaits_backup(state, application)).then_some(record)
 }
 
-/// Makes a job that has just found files wait for their backup. Returns false if it needs or wants no backup, or if
-/// no instance runs that could carry the files over.
+/// Makes a job that has just found files wait for their backup. The caller must then begin their carry-over. Returns
+/// false if the job needs or wants no backup, or if no instance runs that could carry the files over.
 pub(crate) fn await_found_files(change: &mut Transition<'_>, job: JobId) -> bool {
     let state = &*change.state;
     let Some(record) = state.jobs.get(&job) else { return false };
@@ -118,7 +117,6 @@ pub(crate) fn await_found_files(change: &mut Transition<'_>, job: JobId) -> bool
         return false;
     }
 
-    begin_carry_over(change, target);
     if let Some(application) = change.application(target.application) {
         application.exclusive_owner = application.current;
     }
