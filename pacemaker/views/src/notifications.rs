@@ -11,3 +11,4 @@ pub mod endings;
 pub mod figures;
 pub mod held;
 pub mod reminder;
+pub mod set_aside;

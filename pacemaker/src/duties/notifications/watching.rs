@@ -14,9 +14,9 @@ use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::notifications::{self, incidents};
 use pacemaker_core::records::users::Scope;
 use pacemaker_raft::{Proposer, Replica};
-use pacemaker_views::kept_paths::set_aside::set_aside_alerts;
 use pacemaker_views::log_drains::has_log_drains;
 use pacemaker_views::notifications::figures::{self, disk_forecast, forecast_cause};
+use pacemaker_views::notifications::set_aside::set_aside_alerts;
 use pacemaker_views::notifications::{alerts, endings, reminder};
 use tokio::time::Instant;
 

@@ -10,10 +10,8 @@ use common::instance::InstanceState;
 use pacemaker_core::State;
 use pacemaker_core::lookups::previews;
 use pacemaker_core::node_reports::NodeReports;
-use pacemaker_core::notifications::alert::Alert;
 
 use crate::kept_paths::written::{WrittenFilesRule, was_kept};
-use crate::notifications::alert::alert;
 
 /// The files that were set aside, by application.
 pub fn set_aside_files(state: &State, reports: &NodeReports) -> BTreeMap<ApplicationId, Vec<SetAsideFiles>> {
@@ -31,20 +29,6 @@ pub fn set_aside_files(state: &State, reports: &NodeReports) -> BTreeMap<Applica
         }
     }
     by_application
-}
-
-/// An alert for each instance whose files were set aside.
-pub fn set_aside_alerts(state: &State, reports: &NodeReports) -> Vec<Alert> {
-    let mut alerts = Vec::new();
-    for (id, instances) in set_aside_files(state, reports) {
-        let argument = state.application_argument(id);
-        for files in instances {
-            let cause = format!("set-aside/{}", files.instance);
-            let text = format!("The instance was replaced, and {}.", files.describe(&argument));
-            alerts.extend(alert(state, id, &cause, "written files were set aside", &text));
-        }
-    }
-    alerts
 }
 
 /// The data in the last report of a silent node, which cannot say that its instances have been replaced.

@@ -10,8 +10,8 @@ use pacemaker_core::lookups::kept_paths::due_search;
 use pacemaker_core::records::settings::Value;
 use pacemaker_views::definition::baseline::apply_next;
 use pacemaker_views::definition::dropped_files::{CheckedChange, FileDecision, WrittenByInstance};
-use pacemaker_views::kept_paths::set_aside::set_aside_alerts;
 use pacemaker_views::kept_paths::written::WrittenFilesRule;
+use pacemaker_views::notifications::set_aside::set_aside_alerts;
 use pacemaker_views::scaling::autoscale::respecting_files;
 
 use super::{
