@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use common::application::{InstanceTypeSpec, Program, public_files};
 use package::{Contents, PackError, SensitiveContent};
 
-/// The most files that are named. The site's log names each file that a visitor requests.
-const LISTED_MAX: usize = 10;
+/// The most files that are named, because many PHP programs come with dozens of SQL files. The site's log names each
+/// file that a visitor requests.
+const LISTED_MAX: usize = 3;
 
 /// The notices about the refused files of these types. `source` is the directory of the `contents`. Blocks.
 pub(super) fn notices(
@@ -42,7 +43,11 @@ pub(super) fn notices(
         }
     }
 
-    let describe = |(path, content): (&String, &SensitiveContent)| {
+    // A user's own dump is usually near the root, and the files of a program are further down.
+    let mut refused = Vec::from_iter(refused);
+    refused.sort_by_key(|(path, _)| path.matches('/').count());
+
+    let describe = |(path, content): &(String, SensitiveContent)| {
         format!("{path} is not served, because it contains {content}; to publish it, add it to `{}`", public_files::KEY)
     };
     let mut notices: Vec<String> = refused.iter().take(LISTED_MAX).map(describe).collect();
