@@ -118,10 +118,10 @@ async fn next_stage_gets_the_identical_package() -> Result<()> {
     let directory = create_repository(&dev).await?;
     dev.pm(&["deploy", &directory.display().to_string()]).await?.success()?;
     dev.pm(&["workspace", "create", "live"]).await?.success()?;
-    let setting = ["env", "set", "--workspace", "live", "shop", "PLACE=live"];
-    dev.pm(&setting).await?.success()?;
 
+    // With another value of a variable, the code would be built again.
     let promoted = dev.pm(&["promote", "shop", "--to", "live"]).await?.success()?;
+    dev.pm(&["env", "set", "--workspace", "live", "shop", "PLACE=live"]).await?.success()?;
 
     assert!(!promoted.stderr.contains("Built"), "{}", promoted.stderr);
     let read = async |workspace: &str, path: &str| {

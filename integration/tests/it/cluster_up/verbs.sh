@@ -228,6 +228,7 @@ machines() {
     refused 9 cluster remove 9
     pm node list
     pm node show 1
+    pm node stop-workers 1
     pm node undrain 1
     refused 9 node address 9 10.0.0.9
     refused 'no node 9' node drain 9
