@@ -161,8 +161,8 @@ async fn idempotency_key_is_documented_wherever_it_applies() {
             continue;
         }
         // An endpoint that reads the key refuses this overlong key before it does anything.
-        let answer =
-            pacemaker.request(method.clone(), &path).header("idempotency-key", "k".repeat(129)).send().await.unwrap();
+        let request = pacemaker.request(method.clone(), &path).header("pm-confirms", "yes");
+        let answer = request.header("idempotency-key", "k".repeat(129)).send().await.unwrap();
         let is_refused = !answer.status().is_success() && problem(answer).await.1 == "idempotency_key_invalid";
         assert_eq!(is_refused, takes_key(operation), "{method} {path}");
     }
