@@ -14,13 +14,13 @@ use flate2::read::DeflateDecoder;
 
 use super::decompress::{Decoder, GZIP_MAGIC, ZSTD_MAGIC};
 
-/// How much of a file decides what it is. A private key may follow a chain of certificates.
+/// The number of bytes that are read to recognize a file. A private key may follow a chain of certificates.
 const HEAD_BYTES: u64 = 16 << 10;
 
-/// How much of an archive is searched. A site's other requests wait meanwhile.
+/// The number of bytes that are searched in an archive. A site's other requests wait meanwhile.
 const ARCHIVE_BYTES: u64 = 1 << 20;
 
-/// How many files of an archive are searched, because each one may have to be decompressed.
+/// The most files that are searched in an archive, because each one may have to be decompressed.
 const MEMBERS_MAX: usize = 200;
 
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
@@ -32,7 +32,7 @@ const ZIP_DEFLATE: usize = 8;
 /// The first file in a backup of a cluster.
 const CLUSTER_INDEX: &[u8] = b"cluster.json\0";
 
-/// What makes a file unfit for the public.
+/// The kinds of content that a site must not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SensitiveContent {
     /// A private key, in any usual format.

@@ -105,7 +105,7 @@ fn is_option(last_word: &str, value: &str) -> bool {
     !is_secret_name(last_word) && (is_limit || is_host(value))
 }
 
-/// True for a generated key. Hexadecimal text does not count, because it cannot be told from a commit hash.
+/// True for a generated key. Hexadecimal text does not count, because it could be a commit hash.
 fn is_random(text: &str) -> bool {
     let is_encoded = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "+/=_-".contains(letter));
     let has_all_classes = text.contains(|letter: char| letter.is_ascii_lowercase())

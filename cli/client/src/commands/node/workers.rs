@@ -17,7 +17,7 @@ use crate::error::CommandResult;
 
 /// The time between two requests for the workers of a node that reboots.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a worker must be finishing before it is named. An idle worker ends sooner.
+/// The delay before a finishing worker is named. An idle worker ends sooner.
 const NOTICE_AFTER: Duration = Duration::from_secs(2);
 
 /// Shortens the grace period of the workers that are finishing on a node.

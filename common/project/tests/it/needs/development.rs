@@ -1,4 +1,4 @@
-//! What is meant only for development: sample keys and debuggers.
+//! Sample keys and debuggers, which are meant only for development.
 
 use project::ExistingApplication;
 
