@@ -17,8 +17,8 @@ pub const SHORT_GRACE: Span = Span::seconds(30);
 /// memory is at stake.
 pub const WORKER_GRACE: Span = Span::seconds(3_600);
 
-/// How many releases of an application may have finishing workers at once. That allows a deployment, a fix and a
-/// rollback during one long task, but a series of deployments cannot fill the memory with old workers.
+/// The maximum number of an application's releases whose workers are still finishing their tasks. Three are enough
+/// for a deployment, a fix and a rollback during one long task. The limit keeps old workers from filling the memory.
 pub const FINISHING_RELEASES_MAX: usize = 3;
 
 /// Why a worker gets only [`SHORT_GRACE`] more to finish.

@@ -274,9 +274,9 @@ impl BackupRunner {
     /// Makes a backup. If a change waits for it and the bucket fails, the pacemakers keep it.
     async fn back_up(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
         let Attempt { due, tried } = attempt;
-        let (bucket, is_awaited) =
-            self.context.read(|state| (state.buckets().current, is_awaited_by_change(state, due)));
-        let Some(bucket) = bucket.filter(|_| is_awaited) else {
+        let awaited_bucket =
+            self.context.read(|state| if is_awaited_by_change(state, due) { state.buckets().current } else { None });
+        let Some(bucket) = awaited_bucket else {
             return Box::pin(self.create_backup(Attempt { due, tried }, Destination::Configured)).await;
         };
 

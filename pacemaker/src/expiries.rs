@@ -9,7 +9,7 @@ use pacemaker_core::command::{Command, Expire};
 use pacemaker_views::applications;
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::http::{Api, check_space, keeping_deletion};
+use crate::http::{Api, ApiResult, check_space, keeping_deletion};
 
 /// The pause after a deletion was refused, or began and may fail in its final backup.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
@@ -36,31 +36,40 @@ impl Duty for Expiries {
         let Some(expire) = task.take() else {
             return AttemptOutcome::Done;
         };
-        if let Err(reason) = Box::pin(propose_expiry(&self.0, expire)).await {
-            tracing::warn!(application = %expire.application, reason, "could not let an application expire");
+
+        let application = expire.application;
+        match Box::pin(expiry_command(&self.0, expire)).await {
+            Ok(Some(command)) => {
+                if let Err(reason) = propose_as_platform(&self.0.proposer, command).await {
+                    tracing::warn!(%application, reason, "could not let an application expire");
+                }
+            }
+            Ok(None) => {}
+            Err(failure) => {
+                let reason = failure.detail();
+                tracing::warn!(%application, reason, "could not prepare the deletion of an expired application");
+            }
         }
         AttemptOutcome::RetryAfter(RETRY_DELAY)
     }
 }
 
-/// Announces the deletion, or begins it. As in any other deletion, found files are kept first, or prevent it.
-async fn propose_expiry(api: &Api, expire: Expire) -> Result<(), String> {
+/// The command that announces the deletion, or begins it. None if the deletion is no longer due.
+///
+/// As in any other deletion, found files are kept first, or prevent it.
+async fn expiry_command(api: &Api, expire: Expire) -> ApiResult<Option<Command>> {
     let id = expire.application;
     let is_announced = api
         .replica
         .read(|state| state.applications().get(&id).is_some_and(|application| application.expires.is_some()));
 
-    if is_announced
-        && let Some(command) = keeping_deletion(api, id).await.map_err(|failure| failure.detail().to_owned())?
-    {
-        check_space(api, id).await.map_err(|failure| failure.detail().to_owned())?;
+    if is_announced && let Some(command) = keeping_deletion(api, id).await? {
+        check_space(api, id).await?;
         // Only `Expire` checks again that the deletion is due, and the search has taken some time.
         let now = api.replica.now();
-        if !api.replica.read(|state| applications::due_expiries(state, now).contains(&expire)) {
-            return Ok(());
-        }
-        return propose_as_platform(&api.proposer, command).await;
+        let is_due = api.replica.read(|state| applications::due_expiries(state, now).contains(&expire));
+        return Ok(is_due.then_some(command));
     }
 
-    propose_as_platform(&api.proposer, Command::Expire(expire)).await
+    Ok(Some(Command::Expire(expire)))
 }

@@ -34,18 +34,22 @@ impl Duty for NightlyKeeping {
             return AttemptOutcome::Done;
         };
 
-        if let Err(reason) = Box::pin(keep_found_files(&self.0, application)).await {
-            tracing::warn!(%application, reason, "could not keep the found files for the nightly backup");
-        }
+        Box::pin(keep_found_files(&self.0, application)).await;
         AttemptOutcome::RetryAfter(SEARCH_INTERVAL)
     }
 }
 
-async fn keep_found_files(api: &Api, id: ApplicationId) -> Result<(), String> {
-    let Some(command) = nightly_keeping(api, id).await else {
-        return Ok(());
-    };
+/// Searches an application for written files, and keeps them if its disk has room. Logs a failure.
+async fn keep_found_files(api: &Api, application: ApplicationId) {
+    let Some(command) = nightly_keeping(api, application).await else { return };
 
-    check_space(api, id).await.map_err(|failure| failure.detail().to_owned())?;
-    propose_as_platform(&api.proposer, command).await
+    if let Err(failure) = check_space(api, application).await {
+        let reason = failure.detail();
+        tracing::warn!(%application, reason, "could not find room to keep the found files for the nightly backup");
+        return;
+    }
+
+    if let Err(reason) = propose_as_platform(&api.proposer, command).await {
+        tracing::warn!(%application, reason, "could not keep the found files for the nightly backup");
+    }
 }

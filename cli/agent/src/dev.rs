@@ -31,7 +31,7 @@ pub struct Settings {
     pub instance_ports: PortRange,
     /// The suffix of all generated hostnames; fixed by the first start in a data directory.
     pub cluster_hostname: String,
-    /// How long a new release may be rolled back automatically, in seconds; fixed by the first start.
+    /// The number of seconds in which a new release can be rolled back automatically. The first start sets it.
     pub watch_window: Option<u64>,
     /// The tags of the machine.
     pub tags: std::collections::BTreeMap<String, serde_json::Value>,

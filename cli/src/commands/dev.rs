@@ -85,7 +85,7 @@ pub(crate) struct DevArguments {
     /// The zone of the machine, for placement.
     #[arg(long)]
     zone: Option<String>,
-    /// How long a new release may be rolled back automatically, in seconds; fixed by the first start.
+    /// The number of seconds in which a new release can be rolled back automatically. The first start sets it.
     #[arg(long, value_name = "SECONDS", hide = true)]
     watch_window: Option<u64>,
     #[command(flatten)]

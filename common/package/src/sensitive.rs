@@ -146,7 +146,7 @@ fn decompress(bytes: &[u8], limit: u64) -> Vec<u8> {
     Decoder::open(bytes).map(|decoder| intact_beginning(decoder, limit)).unwrap_or_default()
 }
 
-/// Reads from a decoder until its input ends or is damaged. A visitor could decode no more than that either.
+/// Decodes up to `limit` bytes, and stops at the first error. A visitor could not decode the damaged part either.
 fn intact_beginning(decoder: impl Read, limit: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     decoder.take(limit).read_to_end(&mut bytes).ok();

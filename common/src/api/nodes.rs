@@ -252,7 +252,7 @@ pub struct NodeView {
     /// The one-off commands, release commands and commands of crons that are running there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<RunningCommand>,
-    /// The workers that have been told to stop, and are finishing their tasks there.
+    /// The workers on this node that are finishing their tasks before they stop.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub finishing: Vec<AwaitedWorker>,
     /// When its certificate expires.

@@ -58,7 +58,7 @@ pub const SET_LOGIN_POLICY: Endpoint<(), NoQuery, Json<LoginPolicy>, ()> = Endpo
     "Choose whether logins with a password need a second factor",
 );
 
-/// What the cluster requires of logins.
+/// The cluster's requirements for logging in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginPolicy {

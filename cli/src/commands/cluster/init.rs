@@ -64,7 +64,7 @@ pub(crate) struct InitArguments {
     /// It is renewed after half of that time.
     #[arg(long, value_name = "TIME", default_value = "24h")]
     certificate_ttl: Time,
-    /// How long a new release may be rolled back automatically, and a warm release runs; cannot be changed later.
+    /// The time limit for automatic rollbacks, and for keeping a previous release warm; cannot be changed later.
     #[arg(long, value_name = "TIME", default_value = "5m")]
     watch_window: Time,
     /// Do not log in to the new cluster.

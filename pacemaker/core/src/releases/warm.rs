@@ -164,7 +164,7 @@ pub(crate) fn end_warm(
         return Err(stale(format!("release {version} is not warm until then")));
     }
 
-    let remaining_window = application.fallback_until.filter(|_| application.warm.is_some());
+    let remaining_window = if application.warm.is_some() { application.fallback_until } else { None };
     stop_warm(change, id);
     if let Some(application) = change.application(id) {
         application.fallback_until = remaining_window;

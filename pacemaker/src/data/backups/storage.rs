@@ -69,7 +69,11 @@ impl BackupRunner {
         };
 
         let target = self.context.read(|state| {
-            let number = state.buckets().current.filter(|_| destination == Destination::Configured)?;
+            if destination != Destination::Configured {
+                return None;
+            }
+
+            let number = state.buckets().current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
             let (workspace, name) = scope_names(state, Scope::Application(due.application));
             let cluster = state.cluster()?.id.to_owned();

@@ -17,7 +17,11 @@ use crate::instances::grace::task_grace;
 /// The warm release. None if nothing of it keeps running, because it has only workers and exclusive types.
 pub(super) fn warm_release(state: &State, application: &Application) -> Option<WarmRelease> {
     // A release that was started for a comparison is not kept warm.
-    let warm = application.warm.filter(|_| application.fallback_until.is_none())?;
+    if application.fallback_until.is_some() {
+        return None;
+    }
+
+    let warm = application.warm?;
     let version = application.versions.get(&warm.version)?;
 
     let keeps_running = version.types().any(|spec| {

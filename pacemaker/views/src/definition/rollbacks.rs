@@ -90,7 +90,11 @@ pub(crate) fn held_rollback<'a>(state: &State, application: &'a Application) -> 
 /// The reason why the platform has rolled a release back, and the secrets that this has revived.
 pub(crate) fn describe_auto_rollback(state: &State, application: &Application, version: &Version) -> Option<String> {
     let reason = version.auto_rollback_reason.as_ref()?;
-    let restored = application.current_version().filter(|_| is_rolled_back_from(application, version));
+    if !is_rolled_back_from(application, version) {
+        return Some(reason.clone());
+    }
+
+    let restored = application.current_version();
     let keys = restored.map_or_else(Vec::new, |restored| revived_keys(application, version, restored));
     if keys.is_empty() {
         return Some(reason.clone());
