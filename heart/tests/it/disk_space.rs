@@ -25,9 +25,7 @@ impl SmallDiskNode {
     async fn start() -> Self {
         require(&[need::ROOT]);
         let disk = SmallDisk::new(KIBIBYTES << 10);
-        let mut node = Node::new().await;
-        std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
-        node.start().await;
+        let node = Node::started_on(&disk).await;
 
         // The tests compare the free space with what it was at first.
         let reserve = node.data().join("reserve");
@@ -132,7 +130,10 @@ async fn small_unused_packages_are_evicted_for_a_large_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packages_of_a_deleted_application_are_removed_after_a_restart() {
-    let mut node = Node::started().await;
+    require(&[need::ROOT]);
+    // The heart keeps no unused package on a nearly full disk, so the test cannot use the disk of this machine.
+    let disk = SmallDisk::new(1 << 30);
+    let mut node = Node::started_on(&disk).await;
     let mut trees = Vec::new();
     for id in [1, 2] {
         let mut server = with_file(&node, id, &id.to_string());

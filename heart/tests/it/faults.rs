@@ -232,9 +232,7 @@ async fn unused_packages_are_eventually_removed() {
     require(&[need::ROOT]);
     // The heart keeps no unused package on a nearly full disk, so the test cannot use the disk of this machine.
     let disk = SmallDisk::new(1 << 30);
-    let mut node = Node::new().await;
-    std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
-    node.start().await;
+    let node = Node::started_on(&disk).await;
 
     for id in 1..=20 {
         let mut worker = node.worker(id, "exec sleep 1000");

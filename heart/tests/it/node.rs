@@ -22,7 +22,7 @@ use pacemaker_client::Client;
 use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tempfile::TempDir;
-use testing::PortRange;
+use testing::{PortRange, SmallDisk};
 use tokio_util::sync::CancellationToken;
 
 use crate::pacemaker::{NODE, Pacemaker};
@@ -74,6 +74,14 @@ impl Node {
     /// A node whose heart runs in this process.
     pub(crate) async fn started() -> Self {
         let mut node = Self::new().await;
+        node.start().await;
+        node
+    }
+
+    /// A node whose heart runs in this process, and has its data on `disk`. Drop the node before the disk.
+    pub(crate) async fn started_on(disk: &SmallDisk) -> Self {
+        let mut node = Self::new().await;
+        std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
         node.start().await;
         node
     }

@@ -68,6 +68,7 @@ impl DevOptions {
             let home = directory.join("home");
             fs::create_dir_all(&home).context("making a home directory")?;
             command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("HOME", &home).current_dir(&home);
+            command.env(host::SHARED_DISKS_VARIABLE, std::env::var_os(host::SHARED_DISKS_VARIABLE).unwrap_or_default());
         }
 
         if self.seconds_ahead != 0 {
