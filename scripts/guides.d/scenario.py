@@ -94,6 +94,7 @@ class Scenario:
                 "repository": str(REPOSITORY),
                 "tools": str(Path.home() / ".cache/paasmaker"),
                 "PATH": f"{directory}/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin",
+                "PM_TEST_SHARED_DISKS": str(Path(directory).stat().st_dev),
             }
             limit = ["timeout", "--foreground", "--verbose", "--signal=KILL", str(TIMEOUT_SECONDS)]
             command = [*limit, "unshare", "--kill-child", *namespaces, "bash", str(START_SCRIPT)]

@@ -96,6 +96,7 @@ class Cluster:
         self.instance_ports = f"{first_port + 10}-{first_port + FIRST_PORTS.step - 1}"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("PM_")}
         self.environment |= {"XDG_CONFIG_HOME": str(directory / "config"), "no_proxy": "*", "NO_PROXY": "*"}
+        self.environment["PM_TEST_SHARED_DISKS"] = os.environ.get("PM_TEST_SHARED_DISKS", "")
         self.start()
 
     def start(self) -> None:
