@@ -11,6 +11,17 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::{Node, eventually, http_get, instance, is_alive, program};
 
+/// A server that responds like Werkzeug's debugger: it has the debugger's script on every path, and no other files.
+const DEBUGGER: &str = r#"
+import http.server, os
+class Debugger(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200 if self.path.endswith("__debugger__=yes&cmd=resource&f=debugger.js") else 404)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Debugger).serve_forever()
+"#;
+
 /// A server that handles one connection at a time, and exits if a connection sends no request.
 const FRAGILE_SERVER: &str = r#"
 import os, socket
@@ -162,4 +173,25 @@ async fn health_check_request_looks_like_a_proxied_request() {
     let message = failed.failure.unwrap().message;
     assert!(message.contains("status 400"), "{message}");
     assert!(fs::exists(node.instance_directory(1)).unwrap());
+}
+
+/// S7
+#[tokio::test(flavor = "multi_thread")]
+async fn process_with_a_debugger_is_stopped_only_if_its_release_is_new() {
+    let node = Node::started().await;
+    let package = node.package(&[("server.py", DEBUGGER)]);
+    let mut restarted = instance(1, package, "python3 server.py");
+    restarted.hostname = Some("shop.test".to_owned());
+    let new = AssignedInstance { id: common::id::InstanceId(2), refuses_debugger: true, ..restarted.clone() };
+
+    node.pacemaker.assign_instances(vec![restarted, new]);
+
+    node.wait_for_state(1, InstanceState::Running).await;
+    let failed = node.wait_failed(2, FailureCode::LaunchFailed).await;
+    let message = failed.failure.unwrap().message;
+    assert!(message.contains("Werkzeug's debugger"), "{message}");
+    let history = node.pacemaker.history(common::id::InstanceId(2));
+    assert!(history.iter().all(|report| report.state != InstanceState::Running), "{history:?}");
+    let has_ended = || failed.pid.is_none_or(|pid| !is_alive(pid));
+    eventually("its end", || has_ended().then_some(()), String::new).await;
 }

@@ -2,6 +2,7 @@
 
 mod names;
 mod rights;
+mod second_factor;
 
 use std::sync::Arc;
 

@@ -131,7 +131,7 @@ async fn create_workspace_token(client: &Client, name: &str, role: UserRole, wor
 }
 
 /// Logs in a user who has no role, and returns the session's secret.
-async fn user_without_a_role(client: &Client) -> String {
+pub(super) async fn user_without_a_role(client: &Client) -> String {
     let invitation = "an invitation of more than 32 characters";
     let invite = InviteUser {
         name: "ada".parse().unwrap(),
