@@ -22,6 +22,9 @@ pub const SECRET_KEY: &str = "SECRET_KEY";
 /// The comment of the build command that does so for a sample key. The status looks for it in running manifests.
 pub const SAMPLE_KEY_PURPOSE: &str = "replaces a sample key";
 
+/// The comment in the manifest of an image whose code has a sample key. The status looks for it too.
+pub const SAMPLE_KEY_IN_IMAGE: &str = "the image has a sample key";
+
 /// The name of the pin that keeps the key in the code, although the variable is set.
 pub const SECRET_KEY_PIN: &str = "secret key";
 

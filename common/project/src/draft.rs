@@ -99,6 +99,8 @@ pub(crate) struct Draft {
     pub(crate) conclusions: Vec<Conclusion>,
     /// True if all services of a compose file run as the application.
     pub(crate) is_whole_compose: bool,
+    /// True if the code of its image has a sample key, which no variable replaces.
+    pub(crate) has_sample_key: bool,
     /// True if the cluster should observe the application's start.
     pub(crate) is_observed: bool,
     /// True if a `Dockerfile` was carried over completely.

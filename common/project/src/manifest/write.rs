@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use common::manifest::runtime;
-use common::suggestions::SERVICES_KEY;
+use common::suggestions::{SAMPLE_KEY_IN_IMAGE, SERVICES_KEY};
 
 use crate::draft::cron::{Cron, CronAction};
 use crate::draft::database::Database;
@@ -32,7 +32,7 @@ pub(crate) fn manifest(draft: &Draft, record: &PlanRecord) -> String {
             .to_owned();
     // Writing to a string cannot fail.
     write_application(&mut text, draft)
-        .and_then(|()| write_record(&mut text, record))
+        .and_then(|()| write_record(&mut text, draft, record))
         .and_then(|()| write_instances(&mut text, draft))
         .and_then(|()| write_services(&mut text, draft))
         .unwrap_or_default();
@@ -94,10 +94,14 @@ fn write_application(text: &mut String, draft: &Draft) -> fmt::Result {
     Ok(())
 }
 
-fn write_record(text: &mut String, record: &PlanRecord) -> fmt::Result {
+fn write_record(text: &mut String, draft: &Draft, record: &PlanRecord) -> fmt::Result {
     let PlanRecord::Pins(pins) = record else {
         return Ok(());
     };
+    if draft.has_sample_key {
+        writeln!(text, "  # {SAMPLE_KEY_IN_IMAGE}")?;
+    }
+
     let pins: BTreeMap<String, &str> = pins.iter().map(|pin| (pin.subject.to_string(), &*pin.fingerprint)).collect();
     writeln!(text, "  plan: {}", serde_json::json!({ "rules": RULES, "pins": pins }))
 }

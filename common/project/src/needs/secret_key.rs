@@ -8,6 +8,9 @@
 //! | is new, and has a sample key | is generated |
 //! | lacks the variable | stays, until its owner sets the variable |
 //! | has the variable, which its running release ignores | stays as a pin, until its owner accepts the new plan |
+//!
+//! An image is built from the code as it is. With a sample key, a new application is refused, and a running one has a
+//! problem in its status.
 
 use common::pattern::pattern;
 use common::suggestions::{SAMPLE_KEY_PURPOSE, SECRET_KEY};
@@ -66,6 +69,16 @@ pub(super) fn add(survey: &Survey<'_>, settings: Option<&django::Settings>, vari
         return;
     }
 
+    let is_new = survey.existing.kept.is_none();
+    if draft.is_image() && sample.is_some() && !is_read(SECRET_KEY) {
+        // A plan without a record was made without asking the cluster, so the application may exist.
+        if is_new && survey.existing.record != PlanRecord::None {
+            draft.refuse(refusal_of_image(key));
+            return;
+        }
+        draft.has_sample_key = true;
+    }
+
     let fault =
         format!("{} has a fixed SECRET_KEY, with which anyone who knows it can forge a login", key.found.file.path);
     // Upgrade from format 7: it has no pins, which keep the key of a running application.
@@ -86,7 +99,6 @@ pub(super) fn add(survey: &Survey<'_>, settings: Option<&django::Settings>, vari
         Rewrite { path: &key.found.file.path, pattern: key.pattern, replacement: &replacement, purpose }.add_to(draft);
     }
 
-    let is_new = survey.existing.kept.is_none();
     if is_new && sample.is_some() {
         generate_secret(survey.existing, SECRET_KEY, SECRET_LENGTH, &key.found.place(), draft);
     } else if !is_read(SECRET_KEY) {
@@ -103,6 +115,16 @@ pub(super) fn add(survey: &Survey<'_>, settings: Option<&django::Settings>, vari
              sessions"
         ));
     }
+}
+
+/// The advice has a default, because a Dockerfile often loads the settings, and builds get no generated secrets.
+fn refusal_of_image(key: &FixedKey<'_>) -> String {
+    format!(
+        "{} has a sample SECRET_KEY, with which anyone can forge a login, and an image is built from the code as it \
+         is: replace the key with `os.getenv(\"SECRET_KEY\", \"only for builds\")`, and the deployment generates \
+         that variable",
+        key.found.place()
+    )
 }
 
 /// True if the application's processes will have the variable.

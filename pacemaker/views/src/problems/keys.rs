@@ -2,7 +2,7 @@
 
 use common::api::application_problems::{ApplicationProblem, ProblemKind, ProblemSeverity};
 use common::manifest;
-use common::suggestions::{SAMPLE_KEY_PURPOSE, SECRET_KEY, SECRET_KEY_PIN};
+use common::suggestions::{SAMPLE_KEY_IN_IMAGE, SAMPLE_KEY_PURPOSE, SECRET_KEY, SECRET_KEY_PIN};
 use pacemaker_core::records::applications::Version;
 
 use super::Subject;
@@ -15,6 +15,8 @@ pub(super) fn problem(subject: Subject<'_>) -> Option<ApplicationProblem> {
         "run `pm deploy --replan` in the project's directory, so that the variable SECRET_KEY takes effect".to_owned()
     } else if version.manifest.contains(SAMPLE_KEY_PURPOSE) && !has_variable(version) {
         format!("run `pm env set {argument} SECRET_KEY --generate`")
+    } else if version.manifest.contains(SAMPLE_KEY_IN_IMAGE) {
+        "let the code read the key from the variable SECRET_KEY, and deploy it again".to_owned()
     } else {
         return None;
     };

@@ -1,10 +1,14 @@
 //! Sample keys and debuggers, which are meant only for development.
 
-use project::ExistingApplication;
+use common::suggestions::SAMPLE_KEY_IN_IMAGE;
+use project::pins::PlanRecord;
+use project::{Approach, ExistingApplication};
 
 use super::{FLASK, assert_has, check, django, plan_for};
+use crate::projects::detect_with;
 
 const SAMPLE: &str = "SECRET_KEY = 'django-insecure-swordfish'\n";
+const DOCKERFILE: (&str, &str) = ("Dockerfile", "FROM python\nWORKDIR /opt/shop\nCOPY . .\nCMD serve\n");
 
 #[test]
 fn sample_key_of_a_new_django_application_is_replaced() {
@@ -38,6 +42,37 @@ fn application_that_has_run_keeps_its_key_until_its_owner_sets_the_variable() {
     let plan = plan_for(&django("Django", SAMPLE), &existing);
 
     assert_has(&plan, &["!generate SECRET_KEY", "replaces a sample key", "SECRET_KEY --generate`"]);
+}
+
+#[test]
+fn new_image_is_refused_until_its_code_reads_the_key() {
+    let new = ExistingApplication { record: PlanRecord::Pins(Vec::new()), ..ExistingApplication::default() };
+    let detect = |settings: &str| {
+        let mut files = django("Django", settings);
+        files.push(DOCKERFILE);
+        detect_with(&files, &[], Approach::Dockerfile, &new)
+    };
+
+    let refusal = detect(SAMPLE).unwrap_err().to_string();
+    let corrected = detect("SECRET_KEY = os.getenv(\"SECRET_KEY\", \"only for builds\")\n").unwrap();
+
+    assert_has(&refusal, &["shop/settings.py:1 has a sample SECRET_KEY", "!swordfish"]);
+    assert!(corrected.needs.generated.contains_key("SECRET_KEY"));
+}
+
+#[test]
+fn running_image_with_a_sample_key_is_marked_for_the_status() {
+    let mut files = django("Django", SAMPLE);
+    files.push(DOCKERFILE);
+    let record = PlanRecord::Pins(Vec::new());
+    let existing = ExistingApplication { kept: Some(Vec::new()), record, ..ExistingApplication::default() };
+
+    // `pm` reads a project once before it knows the application.
+    let first = detect_with(&files, &[], Approach::Dockerfile, &ExistingApplication::default()).unwrap();
+    let project = detect_with(&files, &[], Approach::Dockerfile, &existing).unwrap();
+
+    assert!(!first.manifest.contains(SAMPLE_KEY_IN_IMAGE));
+    assert_has(&project.manifest, &[SAMPLE_KEY_IN_IMAGE]);
 }
 
 #[test]

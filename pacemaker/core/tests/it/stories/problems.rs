@@ -57,11 +57,15 @@ fn key_in_the_code_is_a_problem_until_the_variable_replaces_it() {
     let mut with_key = hello(1);
     with_key.instance_types[0].env.insert("SECRET_KEY".to_owned(), "its own".to_owned());
     let sample = format!("# {}", common::suggestions::SAMPLE_KEY_PURPOSE);
+    let in_image = format!("# {}", common::suggestions::SAMPLE_KEY_IN_IMAGE);
     let pinned = "application: {plan: {pins: {\"secret key\": \"a\"}}}".to_owned();
 
-    for (manifest, spec, is_problem) in
-        [(&sample, &hello(1), true), (&sample, &with_key, false), (&pinned, &with_key, true)]
-    {
+    for (manifest, spec, is_problem) in [
+        (&sample, &hello(1), true),
+        (&sample, &with_key, false),
+        (&pinned, &with_key, true),
+        (&in_image, &with_key, true),
+    ] {
         world.manifest.clone_from(manifest);
 
         let application = world.deploy_ok(spec).application;
