@@ -1,5 +1,6 @@
 //! The position of one drain in each instance's log, and the lines that come next.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -8,11 +9,13 @@ use std::sync::Arc;
 use common::assignment::{AssignedInstance, Assignment};
 use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber, WorkspaceStub};
 use common::log_drain::{AssignedLogDrain, LogDrainStatus};
+use common::secret::{MASK, Secret};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::blocking;
 use crate::machine::directories::Directories;
+use crate::process::shim::Secrets;
 use crate::process::shim::log::{self, Line, Lines};
 
 /// The output after which a batch is full. With its metadata, a batch stays below the megabyte that nginx accepts.
@@ -40,6 +43,10 @@ struct Cursor {
     offset: u64,
     /// The length of the log when it was last measured.
     end: u64,
+    /// The strings to mask, longest first. The shim of an instance that an older `pm` has started masks only declared
+    /// secrets. None until this heart has seen the instance in an assignment, because secrets are never saved.
+    #[serde(skip)]
+    secrets: Option<Vec<Secret>>,
 }
 
 /// The instance that has written a line. These are also the fields of a JSON line.
@@ -116,6 +123,7 @@ impl Progress {
                 cursor
             });
             cursor.is_assigned = true;
+            cursor.secrets.get_or_insert_with(|| recognized_secrets(instance));
         }
 
         self.status.waiting_bytes = 0;
@@ -177,6 +185,10 @@ impl Progress {
         let Some(cursor) = self.cursors.get_mut(&instance) else {
             return Ok(None);
         };
+        // A sender that continues with saved progress can start before the secrets are known.
+        if cursor.is_assigned && cursor.secrets.is_none() {
+            return Ok(None);
+        }
 
         let read = cursor.read(directories, |path, location| match location {
             LogLocation::Live => log::read_lines(path, cursor.offset, BATCH_BYTES),
@@ -184,10 +196,11 @@ impl Progress {
         })?;
 
         // A log whose segments were all deleted seems to start again.
-        if let Some(Lines { lines, next_offset, skipped_bytes }) = read.filter(|read| read.next_offset > 0) {
+        if let Some(Lines { mut lines, next_offset, skipped_bytes }) = read.filter(|read| read.next_offset > 0) {
             self.status.lost_bytes += skipped_bytes;
             cursor.offset = lines.first().map_or(next_offset, |line| line.offset);
             if !lines.is_empty() {
+                cursor.mask(&mut lines);
                 let source = cursor.source.clone();
                 return Ok(Some(Excerpt { source, lines, next_offset }));
             }
@@ -217,6 +230,16 @@ impl Progress {
     }
 }
 
+/// The strings to mask for the variables that are secrets by their name or value, longest first.
+fn recognized_secrets(instance: &AssignedInstance) -> Vec<Secret> {
+    let mut secrets = Secrets::default();
+    secrets.mask_recognized(&instance.env);
+
+    let mut texts: Vec<Secret> = secrets.masked().iter().cloned().map(Secret::new).collect();
+    texts.sort_by_key(|text| Reverse(text.reveal().len()));
+    texts
+}
+
 /// The place in which an instance's log was found.
 #[derive(Clone, Copy)]
 enum LogLocation {
@@ -236,7 +259,15 @@ impl Cursor {
             instance: instance.id,
             node,
         };
-        Self { source, is_assigned: true, offset: 0, end: 0 }
+        Self { source, is_assigned: true, offset: 0, end: 0, secrets: None }
+    }
+
+    fn mask(&self, lines: &mut [Line]) {
+        for secret in self.secrets.iter().flatten() {
+            for line in lines.iter_mut().filter(|line| line.text.contains(secret.reveal())) {
+                line.text = line.text.replace(secret.reveal(), MASK);
+            }
+        }
     }
 
     /// The length of the log. None if nothing is left of it.

@@ -3,7 +3,6 @@
 use std::fs;
 
 use common::id::LogDrainId;
-use common::secret::Secret;
 use common::time::Timestamp;
 use tempfile::TempDir;
 
@@ -149,4 +148,24 @@ fn failures_end_when_nothing_is_left_to_send_from_this_node() {
 
     assert!(drain.send().is_empty());
     assert_eq!(drain.progress.status.failures, 0);
+}
+
+/// S17
+#[test]
+fn secret_that_an_older_shim_has_logged_is_masked_also_after_a_restart_of_the_heart() {
+    let mut drain = Drain::new();
+    let mut instance = samples::instance(2);
+    instance.env.insert("API_KEY".to_owned(), "sesame".to_owned());
+    let assignment = samples::assignment(vec![instance]);
+    drain.progress.follow(&assignment, &drain.assigned, &drain.directories);
+    drain.write(2, 0, "the key is sesame\n");
+
+    let saved = serde_json::to_string(&drain.progress).unwrap();
+    drain.progress = serde_json::from_str(&saved).unwrap();
+    let before_the_assignment = drain.send();
+    drain.progress.follow(&assignment, &drain.assigned, &drain.directories);
+
+    assert!(!saved.contains("sesame"));
+    assert!(before_the_assignment.is_empty());
+    assert_eq!(drain.send(), ["the key is •••"]);
 }
