@@ -17,4 +17,5 @@ pub(crate) mod repositories;
 pub(crate) mod runner;
 pub(crate) mod spreading;
 pub(crate) mod standbys;
+pub(crate) mod stored_secrets;
 pub(crate) mod usage;

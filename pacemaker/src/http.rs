@@ -72,6 +72,7 @@ mod standby;
 mod statistics;
 mod table;
 mod tokens;
+mod unmasked_secrets;
 mod upgrades;
 mod usage;
 mod user_tokens;

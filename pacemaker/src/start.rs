@@ -48,6 +48,7 @@ use crate::duties::repositories::{AbandonedPreviews, HeldPreviews, OutdatedPrevi
 use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
+use crate::duties::stored_secrets::StoredSecrets;
 use crate::error::Error;
 use crate::expiries::Expiries;
 use crate::first_start::FirstStarts;
@@ -250,6 +251,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     duties.start(api.meter());
     duties.start(ScheduledProofs { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });
     duties.start(Expiries(Arc::clone(api)));
+    duties.start(StoredSecrets::new(proposer, &context.sealer));
     duties.start(IsolationRestarts { proposer: proposer.clone() });
     duties.start(Canaries {
         proposer: proposer.clone(),

@@ -99,6 +99,7 @@ commands! {
     data::upgrades::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
     definition::define { Define }
     definition::stopping { SetStopped }
+    definition::stored_secrets { SealStoredSecrets }
     deployment { Deployment }
     deployment::found_data { KeepFoundData }
     deployment::keep_in_place { KeepInPlace, KeepAndDelete }

@@ -18,6 +18,7 @@ pub(crate) mod restore_hold;
 pub mod returning;
 pub(crate) mod schedules;
 pub mod stopping;
+pub mod stored_secrets;
 pub mod transfer;
 mod undelete;
 pub(crate) mod update;

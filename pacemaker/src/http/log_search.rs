@@ -15,10 +15,10 @@ use futures_util::stream::BoxStream;
 use http::header::CONTENT_TYPE;
 use logs::Pattern;
 
-use crate::http::Api;
 use crate::http::endpoint::{Route, raw_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Json, Path, Query};
+use crate::http::{Api, unmasked_secrets};
 
 /// The most entries in one piece of the response.
 const CHUNK_ENTRIES: usize = 256;
@@ -38,9 +38,9 @@ async fn search(
     let secrets = api.read(|state| {
         let application = state.applications().get(&application)?;
         Some(if has_requests {
-            masking::secrets_of(application, &api.context.sealer)
+            masking::secrets_of(state, application, &api.context.sealer)
         } else {
-            masking::plain_secrets_of(application)
+            unmasked_secrets::texts_of(state, application, &api.context.sealer)
         })
     });
     let Some(secrets) = secrets else {
@@ -76,7 +76,7 @@ async fn search(
 /// The results of a search for requests, for the leader's own use. Secrets in their paths are masked.
 pub(crate) fn masked_requests(api: &Api, id: ApplicationId, search: LogSearch) -> BoxStream<'static, LogEntry> {
     let secrets = api.replica.read(|state| {
-        state.applications().get(&id).map(|application| masking::secrets_of(application, &api.context.sealer))
+        state.applications().get(&id).map(|application| masking::secrets_of(state, application, &api.context.sealer))
     });
     masking::mask_all(api.instance_logs.clone().search(id, search), secrets.unwrap_or_default())
 }

@@ -19,9 +19,11 @@ use host::error_chain;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, StatusCode};
 use pacemaker_core::command::{Command, DescribeNode, Outcome, RegisterNode};
+use pacemaker_core::records::users::Scope;
 use pacemaker_views::instances::assignment;
 use pacemaker_views::problems::nodes::outage_of;
 use pacemaker_views::routes::addresses;
+use pacemaker_views::users::instance_scope;
 
 use crate::http::authentication::{Caller, removed};
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -30,7 +32,7 @@ use crate::http::extract::{Path, Query};
 use crate::http::protocol::{check_registering, protocol_of};
 use crate::http::watch::watch;
 use crate::http::workspaces::unexpected_outcome;
-use crate::http::{Api, visitor};
+use crate::http::{Api, unmasked_secrets, visitor};
 
 /// How long a heart may take to answer, in addition to the time that it waits on purpose.
 const HEART_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 5);
@@ -198,8 +200,28 @@ pub(super) async fn read_instance_log(
         .into_iter()
         .filter_map(|name| Some((HeaderName::from_static(name), answer.headers().get(name)?.clone())))
         .collect();
-    let mut response = Body::from_stream(answer.bytes_stream()).into_response();
+    let mut response = masked_body(api, instance, answer).await?.into_response();
     *response.status_mut() = status;
     response.headers_mut().extend(headers);
     Ok(response)
+}
+
+/// The body of a heart's response, without the secrets that an older instance has left in its log.
+async fn masked_body(api: &Api, instance: InstanceId, answer: reqwest::Response) -> ApiResult<Body> {
+    let secrets = api.read(|state| {
+        let Scope::Application(id) = instance_scope(state, instance)? else { return None };
+        Some(unmasked_secrets::texts_of(state, state.applications().get(&id)?, &api.context.sealer))
+    });
+    let secrets = secrets.unwrap_or_default();
+    if secrets.is_empty() || !answer.status().is_success() {
+        return Ok(Body::from_stream(answer.bytes_stream()));
+    }
+
+    // A heart sends one chunk of a limited size.
+    let chunk = answer.bytes().await.map_err(|error| {
+        tracing::debug!(%instance, error = %error_chain(&error), "could not read a log from a heart");
+        let detail = format!("The node of instance {instance} stopped sending the log; try again.");
+        Failure::bad_gateway("node_unreachable", "The node does not answer.", detail)
+    })?;
+    Ok(Body::from(unmasked_secrets::mask_chunk(&chunk, &secrets)))
 }

@@ -132,6 +132,9 @@ pub struct Application {
     /// The settings for the first version. After that, each version has its own, and the current one's are valid.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings<Value>,
+    /// The secrets that were once stored as plain values, with their names. Older logs contain them unmasked.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub once_plain_secrets: BTreeSet<(String, Sealed)>,
     /// The repository that it is deployed from after each push.
     pub repository: Option<Box<Repository>>,
     /// The node of its last successful build, which has the newest cache.
@@ -503,6 +506,7 @@ impl Application {
             lost: BTreeMap::new(),
             settings: Settings::default(),
             repository: None,
+            once_plain_secrets: BTreeSet::new(),
             last_builder: None,
             proof_schedule: None,
             serves: None,

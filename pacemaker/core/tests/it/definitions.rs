@@ -26,6 +26,7 @@ mod risks;
 mod rollbacks;
 mod scaling;
 mod stopping;
+mod stored_secrets;
 mod undeletes;
 mod undo;
 mod untouched;

@@ -1,28 +1,28 @@
 //! Masks an application's secrets in the paths of logged requests. Routers cannot, because they never get secrets.
 //!
-//! Also masks the secrets that are stored as plain values in the output of instances, which may have started before
-//! nodes recognized such secrets.
+//! Also masks the secrets that older instances have left in their output: see `unmasked_secrets`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::future::ready;
 
 use common::api::logs::{LogEntry, LogLine};
-use common::credentials::references::is_secret_variable;
 use common::secret::{MASK, texts_to_mask};
 use common::url_path;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use logs::Pattern;
+use pacemaker_core::State;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::settings::Value;
 
 use crate::auth::sealing::Sealer;
+use crate::http::unmasked_secrets;
 
 type Entries = BoxStream<'static, LogEntry>;
 
 /// The strings to mask for all releases, longest first, because one may contain another.
-pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<String> {
+pub(super) fn secrets_of(state: &State, application: &Application, sealer: &Sealer) -> Vec<String> {
     let mut sealed = BTreeSet::new();
     for version in application.versions.values() {
         for setting in version.settings.iter() {
@@ -33,7 +33,7 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
         sealed.extend(version.workspace_secrets.iter());
     }
 
-    let mut texts = plain_secrets_of(application);
+    let mut texts = unmasked_secrets::texts_of(state, application, sealer);
     for (name, secret) in sealed {
         match sealer.open(name.as_str(), &secret.0) {
             Ok(value) => texts.extend(texts_to_mask(name.as_str(), &value)),
@@ -44,24 +44,6 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
         }
     }
 
-    texts.sort_by_key(|text| Reverse(text.len()));
-    texts
-}
-
-/// The strings to mask for the secrets that are stored as plain values, longest first.
-pub(super) fn plain_secrets_of(application: &Application) -> Vec<String> {
-    let mut variables = BTreeSet::new();
-    for setting in application.versions.values().flat_map(|version| version.settings.iter()) {
-        if let Value::Plain(text) = setting.value {
-            variables.insert((setting.name.as_str(), text.as_str()));
-        }
-    }
-
-    let mut texts: Vec<String> = variables
-        .into_iter()
-        .filter(|(name, text)| is_secret_variable(name, text))
-        .flat_map(|(name, text)| texts_to_mask(name, text))
-        .collect();
     texts.sort_by_key(|text| Reverse(text.len()));
     texts
 }

@@ -128,7 +128,7 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 11] = [
+    const NEW_COMMANDS: [&str; 12] = [
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",
@@ -137,6 +137,7 @@ mod gate {
         "RecordInstaller",
         "RestartServer",
         "RollbackTo",
+        "SealStoredSecrets",
         "StartBaseline",
         "StepReleaseBackup",
         "StopWorkers",
