@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::credentials::references::is_secret_variable;
 use common::protocol::Feature;
 use common::settings::VariableName;
 
@@ -80,11 +81,19 @@ fn outdated_workspace_secrets<'a>(
     current: &'a Version,
     earlier: &'a Version,
 ) -> impl Iterator<Item = &'a VariableName> {
-    earlier
+    let sealed = earlier
         .workspace_secrets
         .iter()
         .filter(move |(name, value)| current.workspace_secrets.get(*name) != Some(*value))
-        .map(|(name, _)| name)
+        .map(|(name, _)| name);
+    let plain = current.workspace_secrets.keys().filter(move |name| has_as_plain_secret(earlier, name));
+    sealed.chain(plain)
+}
+
+/// True if a release got a secret as a plain variable, as it did from a workspace before secrets were recognized.
+fn has_as_plain_secret(version: &Version, name: &VariableName) -> bool {
+    let mut texts = version.types().filter_map(|spec| spec.env.get(name.as_str()));
+    !version.workspace_secrets.contains_key(name) && texts.any(|text| is_secret_variable(name.as_str(), text))
 }
 
 fn has_same_code_and_services(current: &Version, earlier: &Version) -> bool {

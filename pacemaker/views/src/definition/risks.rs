@@ -80,7 +80,13 @@ pub(super) fn revived_keys(application: &Application, current: &Version, next: &
     let secrets = |version: &Version| {
         let inherited =
             version.workspace_secrets.iter().map(|(name, sealed)| (name.to_string(), Value::Secret(sealed.clone())));
-        inherited
+        // A secret of the workspace may have been a plain variable before it was replaced.
+        let once_plain = current.workspace_secrets.keys().filter_map(|name| {
+            let text = version.types().find_map(|spec| spec.env.get(name.as_str()))?;
+            Some((name.to_string(), Value::Plain(text.clone())))
+        });
+        once_plain
+            .chain(inherited)
             .chain(variables_of(&version.settings))
             .filter(|(key, value)| is_secret(key, value))
             .collect::<Variables>()

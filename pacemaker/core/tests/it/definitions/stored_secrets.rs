@@ -1,11 +1,13 @@
 //! Secrets that were stored as plain values before the cluster recognized secrets.
 
-use pacemaker_core::command::{Command, SealStoredSecrets};
+use common::api::workspaces::WorkspaceChange;
+use common::secret::Secret;
+use pacemaker_core::command::{ChangeWorkspace, Command, SealStoredSecrets};
 use pacemaker_core::definition::stored_secrets::{StoredSecret, secrets_to_seal};
 use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
-use super::{DEFAULT, application, begin, definition, manifest, requests, run, submit, world_with};
+use super::{DEFAULT, application, begin, definition, deploy, manifest, requests, run, stub, submit, world_with};
 use crate::world::{Behaviour, World};
 
 fn world_with_variables(variables: &[(&str, &str)]) -> World {
@@ -61,4 +63,24 @@ fn secrets_are_not_sealed_during_a_job() {
     let result = submit(&mut world, &command);
 
     assert!(result.is_err());
+}
+
+/// S11
+#[test]
+fn rollback_keeps_the_replacement_of_a_plain_secret_of_the_workspace() {
+    let mut world = world_with_variables(&[]);
+    let variables = [("TOKEN".parse().unwrap(), Some("leaked".to_owned()))].into();
+    let secrets = [("TOKEN".parse().unwrap(), Some(Secret::new(sealed(2).0)))].into();
+    for change in [
+        WorkspaceChange { variables, ..WorkspaceChange::default() },
+        WorkspaceChange { secrets, ..WorkspaceChange::default() },
+    ] {
+        world.apply(&Command::ChangeWorkspace(ChangeWorkspace { workspace: stub(DEFAULT), change })).unwrap();
+        deploy(&mut world, DEFAULT, &manifest("", "", ""));
+    }
+
+    run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
+
+    let inherited = definition(&world, DEFAULT).code.unwrap().workspace_secrets;
+    assert_eq!(Vec::from_iter(inherited.into_values()), [sealed(2)]);
 }
