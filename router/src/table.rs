@@ -14,6 +14,7 @@
 //! find out which port belongs to which application.
 
 pub(crate) mod file;
+pub(crate) mod key_gate;
 pub(crate) mod routes;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ use crate::connections::keyring::Keyring;
 use crate::random;
 use crate::statistics::tally::TallySender;
 use crate::table::file::TableFile;
+use crate::table::key_gate::KeyGate;
 use crate::table::routes::{CompiledTable, Registry};
 
 /// The longest wait between watches, and so the longest delay until a recovered cluster is noticed.
@@ -58,6 +60,7 @@ pub(crate) struct Tables {
     cluster_id: String,
     pub(crate) current: Arc<ArcSwap<CompiledTable>>,
     registry: Mutex<Registry>,
+    pub(crate) key_gate: KeyGate,
     workers: Box<[Signal]>,
     /// Wakes the reporter.
     pub(crate) changed: Arc<Notify>,
@@ -87,6 +90,7 @@ impl Tables {
             cluster_id,
             current: Arc::new(ArcSwap::from_pointee(CompiledTable::default())),
             registry: Mutex::new(Registry::new(workers, Arc::clone(&changed), tally_sender)),
+            key_gate: KeyGate::closed(),
             workers: (0..workers).map(|_| Signal::default()).collect(),
             changed,
             started: Instant::now(),
@@ -310,6 +314,11 @@ impl TableWatcher {
     /// Handles the response to a request that was sent at `started`; true if it made progress.
     async fn handle_response(&mut self, response: Result<Option<RoutingTable>, Error>, started: Instant) -> bool {
         let was_reachable = self.is_reachable;
+        let lacks_key = match &response {
+            Ok(Some(table)) => !self.tables.key_gate.admits(table).await,
+            Ok(None) | Err(_) => false,
+        };
+
         match response {
             Ok(Some(table)) if self.tables.is_foreign(&table) => {
                 if was_reachable {
@@ -319,6 +328,13 @@ impl TableWatcher {
                         "refused the routing table of another cluster: let this node join again, or correct the \
                          addresses of its pacemakers"
                     );
+                }
+                self.is_reachable = false;
+                false
+            }
+            Ok(_) if lacks_key => {
+                if was_reachable {
+                    tracing::warn!("a new routing table waits for the key that checks passwords and logins");
                 }
                 self.is_reachable = false;
                 false

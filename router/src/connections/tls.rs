@@ -61,7 +61,8 @@ impl Tls {
     pub(crate) fn install(&self, certificates: &Certificates, tables: &Tables) {
         let keyring = Arc::new(Keyring::read(certificates, &self.provider));
         tables.use_certificates(Arc::clone(&keyring));
-        self.current.store(keyring);
+        self.current.store(Arc::clone(&keyring));
+        tables.key_gate.update(&keyring);
     }
 
     /// Drops all certificates.

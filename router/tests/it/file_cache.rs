@@ -108,8 +108,8 @@ async fn new_password_protects_a_cached_file_immediately() {
         open_paths: Vec::new(),
         preflights: false,
     });
+    site.world.publish_key().await;
     site.world.publish(&[("a.test", protected)]).await;
 
-    // This router has no key to check passwords with, so it refuses everyone instead of asking.
-    assert_eq!(site.send("GET /", "").await.status, 503);
+    assert_eq!(site.send("GET /", "").await.status, 401);
 }

@@ -15,6 +15,7 @@ use common::certificate::Certificate;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::metrics::Names;
 use common::routing_table::{Backend, Route, RoutingTable};
+use common::secret::Secret;
 use router::{Config, Running};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -67,6 +68,12 @@ impl World {
         generation
     }
 
+    /// Publishes the key that checks passwords, and waits until the router has it.
+    pub(crate) async fn publish_key(&self) {
+        let generation = self.pacemaker.change_certificates(|certificates| certificates.tickets = router_secret());
+        self.wait_for_certs(generation).await;
+    }
+
     pub(crate) async fn wait_for_certs(&self, generation: Generation) {
         eventually("the certificates are in use", || {
             self.metric("pm_router_certificates_generation ") >= generation.0 as f64
@@ -116,6 +123,11 @@ impl World {
         self.router.finished.await.unwrap().unwrap();
         self.directory
     }
+}
+
+/// The secret from which the router derives the key that checks passwords.
+pub(crate) fn router_secret() -> Secret {
+    Secret::new("key".to_owned())
 }
 
 /// An HTTP client without a proxy.

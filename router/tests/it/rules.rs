@@ -8,9 +8,9 @@ use common::rules::Guard;
 use common::secret::Secret;
 use node::rule_key::{RuleKey, SignedFor};
 
-use crate::harness::backend::Script;
+use crate::harness::backend::{Application, Script};
 use crate::harness::wire::{Wire, WireResponse};
-use crate::harness::{World, route};
+use crate::harness::{World, eventually, route, router_secret};
 
 /// A site that echoes the head of each request, and has an endless stream at `/events`.
 struct EchoSite {
@@ -33,8 +33,7 @@ impl EchoSite {
         })
         .await;
         let world = World::with_https().await;
-        let generation = world.pacemaker.change_certificates(|certificates| certificates.tickets = secret());
-        world.wait_for_certs(generation).await;
+        world.publish_key().await;
         let site = Self { world, backend };
         site.publish(change).await;
         site
@@ -53,13 +52,9 @@ impl EchoSite {
     }
 }
 
-fn secret() -> Secret {
-    Secret::new("key".to_owned())
-}
-
 fn protect(route: &mut Route, password: &str) {
     let passwords = ["anna", "bob"].map(|user| {
-        let signature = RuleKey::new(&secret()).signature(SignedFor::Password(user), password);
+        let signature = RuleKey::new(&router_secret()).signature(SignedFor::Password(user), password);
         (user.to_owned(), Secret::new(signature))
     });
     route.rules.restrictions.guards.push(Guard {
@@ -74,6 +69,25 @@ fn protect(route: &mut Route, password: &str) {
 
 fn basic(credentials: &str) -> String {
     format!("authorization: Basic {}\r\n", STANDARD.encode(credentials))
+}
+
+#[tokio::test]
+async fn table_with_a_password_is_neither_used_nor_saved_before_its_key() {
+    let application = Application::start("one").await;
+    let world = World::start().await;
+    let mut protected = route(&[(1, application.address)]);
+    protect(&mut protected, "right");
+
+    let generation = world.pacemaker.publish(&[("a.test", protected)]);
+    eventually("the router asks for the table again", || world.pacemaker.tables_served() >= 2).await;
+
+    assert!(world.pacemaker.reports().iter().all(|report| report.routes < generation));
+    assert!(!world.directory.path().join("router/routes.new.json").exists());
+
+    world.publish_key().await;
+    world.wait_applied(generation).await;
+
+    assert_eq!(world.get("a.test", "/").await.status(), 401);
 }
 
 #[tokio::test]

@@ -246,6 +246,7 @@ fn authenticate(
 ) -> Result<(), Diversion> {
     let guards = &rules.spec.restrictions.guards;
     let visitor = &mut visit.visitor;
+    // The router has started from its disk, where the key was lost. The other hostnames must keep working.
     if visitor.arrival.key.is_none() {
         return Err(Refusal::NoTable.into());
     }
