@@ -32,6 +32,8 @@ pub(crate) enum HttpsRedirect {
     IfTrusted,
     /// The default for a hostname that asks for a password: with any certificate.
     ForPassword,
+    /// The console, which asks for a password: with any certificate, but only the pages that browsers load.
+    ForConsole,
     /// The owner has asked for it: with any certificate.
     Requested,
 }
@@ -109,7 +111,7 @@ pub(crate) struct CompiledTable {
     pub(crate) api: Option<String>,
     /// The API's names under former hostnames of the cluster.
     pub(crate) previous_apis: Vec<String>,
-    /// At least one route redirects to HTTPS.
+    /// At least one route of an application redirects to HTTPS.
     redirects: AtomicBool,
     /// At least one hostname has the default redirect, with or without its certificate.
     pub(crate) has_default_redirects: bool,
@@ -152,10 +154,10 @@ impl CompiledTable {
             let redirects = match route.https_redirect {
                 HttpsRedirect::Never => false,
                 HttpsRedirect::IfTrusted => is_trusted,
-                HttpsRedirect::ForPassword | HttpsRedirect::Requested => has_certificate,
+                HttpsRedirect::ForPassword | HttpsRedirect::ForConsole | HttpsRedirect::Requested => has_certificate,
             };
             route.redirects.store(redirects, Ordering::Relaxed);
-            has_redirects |= redirects;
+            has_redirects |= redirects && !route.is_api();
         };
 
         for (hostname, route) in &self.exact {
@@ -167,9 +169,12 @@ impl CompiledTable {
         self.redirects.store(has_redirects, Ordering::Relaxed);
     }
 
-    /// True if at least one route redirects to HTTPS.
-    pub(crate) fn has_redirects(&self) -> bool {
+    /// False if a hostname certainly does not redirect to HTTPS. The console's redirect must not make the requests to
+    /// all applications search for theirs.
+    pub(crate) fn may_redirect(&self, host: &str) -> bool {
         self.redirects.load(Ordering::Relaxed)
+            || self.api.as_deref() == Some(host)
+            || self.previous_apis.iter().any(|previous| previous == host)
     }
 
     /// Finds the route of a hostname if it redirects to HTTPS.

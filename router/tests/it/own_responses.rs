@@ -6,9 +6,11 @@ use common::application::HttpsSpec;
 use common::id::Generation;
 use common::routing_table::{Route, RoutingTable};
 use common::rules::Guard;
+use common::secret::Secret;
 use common::time::Span;
+use router::ApiProxy;
 
-use crate::harness::backend::Application;
+use crate::harness::backend::{Application, Script};
 use crate::harness::tls::{TlsClient, certificate, certificate_from};
 use crate::harness::wire::{Wire, WireResponse};
 use crate::harness::{World, listen_for_https, route, table};
@@ -90,7 +92,7 @@ async fn default_redirect_needs_a_trusted_certificate_or_a_password() {
     let mut protected = open.clone();
     protected.rules.restrictions.guards.push(Guard {
         application: protected.application,
-        passwords: [("clerk".to_owned(), common::secret::Secret::new("hash".to_owned()))].into(),
+        passwords: [("clerk".to_owned(), Secret::new("hash".to_owned()))].into(),
         login: None,
         revoked_users: Vec::new(),
         open_paths: Vec::new(),
@@ -100,6 +102,7 @@ async fn default_redirect_needs_a_trusted_certificate_or_a_password() {
         ["public.test", "own.test", "self.test", "expired.test", "*.wild.test"].map(|name| (name, open.clone())),
     );
     routes.push(("password.test", protected));
+    world.publish_key().await;
     publish_with_defaults(&world, &routes, &[]).await;
     assert_eq!(get(&world, "public.test", "/").await.status, 200);
 
@@ -134,6 +137,45 @@ async fn requests_that_would_loop_or_fail_are_not_redirected() {
     assert_eq!(send(&world, claim).await.status, 200);
     for path in ["/healthz", "/.well-known/acme-challenge/token"] {
         assert_ne!(get(&world, "one.test", path).await.status, 301, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn console_redirects_only_the_pages_that_browsers_load() {
+    const HTML: &str = "accept: text/html,*/*;q=0.8\r\n";
+    let api = Script::start(|stream, _| async move {
+        let mut wire = Wire::new(stream);
+        while wire.read_head().await.is_some() {
+            wire.send("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+        }
+    })
+    .await;
+    let world = World::start_with(|config| {
+        listen_for_https(config);
+        config.api = Some(ApiProxy { address: api.address, secret: Secret::new("secret".to_owned()) });
+    })
+    .await;
+    world.pacemaker.publish_table(RoutingTable {
+        api: Some("api.test".to_owned()),
+        former_apis: ["former.test", "uncovered.test", "api.localhost"].map(str::to_owned).into(),
+        ..table(Generation(1), &[])
+    });
+    world.wait_applied(Generation(1)).await;
+    world.publish_certs(&[&certificate(&["api.test", "former.test", "api.localhost"])]).await;
+
+    for (line, host, headers, status) in [
+        ("GET /login", "api.test", HTML, 301),
+        ("GET /", "former.test", HTML, 301),
+        ("GET /", "uncovered.test", HTML, 200),
+        ("GET /", "api.localhost", HTML, 200),
+        ("GET /", "api.test", "accept: text/html\r\nx-forwarded-proto: https\r\n", 200),
+        ("GET /v1/applications", "api.test", HTML, 200),
+        ("GET /shop.git/info/refs", "api.test", "accept: */*\r\n", 200),
+        ("POST /hook", "api.test", "accept: text/html\r\ncontent-length: 0\r\n", 200),
+    ] {
+        let response = send(&world, format!("{line} HTTP/1.1\r\nhost: {host}\r\n{headers}\r\n")).await;
+
+        assert_eq!(response.status, status, "{line} at {host} with {headers}");
     }
 }
 

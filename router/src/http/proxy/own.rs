@@ -4,7 +4,7 @@
 //! Challenges need no stored state: the response follows from the token and the cluster's ACME account.
 
 use common::certificate::CHECK_PATH;
-use http::header::{CONTENT_TYPE, LOCATION};
+use http::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Response, StatusCode};
 use node::tls::wall_clock;
 
@@ -82,6 +82,9 @@ fn redirect_to_https(
     if is_challenge || answer::is_health_check(&outgoing.method, &outgoing.uri) {
         return None;
     }
+    if rule == HttpsRedirect::ForConsole && !is_console_page(prepared) {
+        return None;
+    }
     if rule != HttpsRedirect::Requested && is_behind_local_web_server(worker, client) {
         return None;
     }
@@ -97,6 +100,17 @@ fn redirect_to_https(
     let mut response = text(status, "This site uses HTTPS.\n".to_owned());
     response.headers_mut().insert(LOCATION, location);
     Some(response)
+}
+
+/// True if a browser loads a page at the API's hostname. Other clients, such as `pm`, git and webhooks, may not follow
+/// a redirect, or may not trust the certificate.
+fn is_console_page(prepared: &PreparedRequest) -> bool {
+    let outgoing = &prepared.outgoing;
+    let accept = outgoing.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
+    let wants_html = accept.is_some_and(|accept| accept.contains("text/html"));
+    let is_read = matches!(outgoing.method, Method::GET | Method::HEAD);
+
+    is_read && wants_html && !outgoing.uri.path().starts_with("/v1/")
 }
 
 /// True for a request from a web server on this machine, if port 443 is not the router's. That server may not have

@@ -29,7 +29,7 @@ pub(super) struct PreparedRequest {
     pub(super) upgrade: Option<OnUpgrade>,
     /// The client used HTTPS, to this router or to a trusted proxy in front of it.
     pub(super) is_secure: bool,
-    /// Some hostname redirects to HTTPS, and this request neither used HTTPS nor claims that it did.
+    /// The hostname may redirect to HTTPS, and this request neither used HTTPS nor claims that it did.
     pub(super) may_redirect: bool,
     /// The address of the client, or of the visitor behind a trusted client.
     pub(super) visitor_address: IpAddr,
@@ -80,7 +80,7 @@ impl PreparedRequest {
         // header is removed in the next step.
         let may_redirect = client.scheme == Scheme::Http
             && worker.shared.https.is_some()
-            && worker.with_table(|table| table.has_redirects())
+            && worker.with_table(|table| table.may_redirect(hostname.as_str()))
             && !headers::is_forwarded_https(headers);
         let id = headers::forward_request(headers, &origin, || worker.random.request_id());
         record.set_request_id(id);

@@ -163,6 +163,10 @@ impl Registry {
         for (host, api_proxy) in api_hosts.zip(self.api_proxy.clone().iter().cycle()) {
             let mut route = self.compile_route(&to_api(api_proxy.address), false, &mut statistics);
             route.proxy_secret = HeaderValue::from_str(api_proxy.secret.reveal()).ok();
+            // On the visitor's own machine, the console accepts passwords without HTTPS.
+            if !host.ends_with(".localhost") {
+                route.https_redirect = HttpsRedirect::ForConsole;
+            }
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
         }
 
