@@ -26,6 +26,7 @@ mod servers;
 mod settings;
 mod shared_directory;
 mod term_proposer;
+mod tls;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,7 @@ use crate::context::ClusterContext;
 use crate::services::locks::LockStream;
 use crate::services::read_only::ReadOnlyAccount;
 use crate::services::servers::ManagedService;
+use crate::services::tls::TlsPolicy;
 
 pub(crate) use self::beside::{SideDatabase, Swap, TEST_LOAD_NUMBER};
 pub(crate) use self::error::ServiceError;
@@ -83,6 +85,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a server may take to accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long the check of an offer may take. An administrator waits for it.
+const OFFER_CHECK_LIMIT: Duration = Duration::from_secs(10);
 
 /// The credentials of a created service.
 type CreateResult = io::Result<Map<String, Value>>;
@@ -131,6 +136,14 @@ impl ServiceRequest {
             Ok(fields.unwrap_or_default())
         };
         self.issued.iter().map(open).collect()
+    }
+
+    fn tls_policy(&self) -> TlsPolicy {
+        match &self.offer {
+            _ if self.is_managed => TlsPolicy::Off,
+            Some(offer) if offer.requires_tls => TlsPolicy::Required,
+            _ => TlsPolicy::Preferred,
+        }
     }
 
     /// The password of the account that creates the other accounts.
@@ -255,6 +268,11 @@ trait Provider: Sync {
         Ok(())
     }
 
+    /// True if the administrator can log in with TLS. For a server without TLS, the result is false or an error.
+    async fn has_tls(&self, _: ServiceRequest) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Checks whether a server allows what is needed, and returns its version.
     async fn check(&self, _: ServiceRequest) -> CheckResult {
         Ok(String::new())
@@ -281,8 +299,29 @@ fn provider(request: &ServiceRequest) -> io::Result<&'static dyn Provider> {
 
 /// Checks whether the server of an offer allows what is needed, and returns its version.
 pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterContext) -> CheckResult {
+    let request = request_for_offer(name, offer, context)?;
+    let checking = provider(&request)?.check(request);
+    tokio::time::timeout(OFFER_CHECK_LIMIT, checking).await.map_err(io::Error::from)?
+}
+
+/// True if the server of an offer accepts a login with TLS. Other faults of the server are left to [`check`].
+pub(crate) async fn has_tls(name: &PluginName, offer: Offer, context: &ClusterContext) -> bool {
+    let probe = async {
+        let request = request_for_offer(name, Offer { requires_tls: true, ..offer }, context)?;
+        let login = provider(&request)?.has_tls(request);
+        tokio::time::timeout(OFFER_CHECK_LIMIT, login).await.map_err(io::Error::from)?
+    };
+    let result: io::Result<bool> = probe.await;
+    result.unwrap_or_else(|error| {
+        tracing::debug!(offer = %name, %error, "could not log in to an offered server with TLS");
+        false
+    })
+}
+
+/// A request about the server of an offer, for no application.
+fn request_for_offer(name: &PluginName, offer: Offer, context: &ClusterContext) -> io::Result<ServiceRequest> {
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
-    let request = ServiceRequest {
+    Ok(ServiceRequest {
         owner: ApplicationId(0),
         account_owner: ApplicationId(0),
         name: ApplicationName::parse("check").map_err(invalid)?,
@@ -293,10 +332,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterCont
         issued: Vec::new(),
         sealer: Arc::clone(&context.sealer),
         programs: Arc::clone(&context.programs),
-    };
-
-    let checking = provider(&request)?.check(request);
-    tokio::time::timeout(TIMEOUT / 6, checking).await.map_err(io::Error::from)?
+    })
 }
 
 /// Asks a service's server for its version, such as `15.5`.

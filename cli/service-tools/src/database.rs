@@ -4,6 +4,7 @@ pub(crate) mod export;
 pub(crate) mod import;
 mod mysql_options;
 pub(crate) mod test_restore;
+pub(crate) mod tls;
 
 use std::io::{self, Read, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -41,6 +42,7 @@ impl Database {
         if self.protocol == "mysql" {
             let node_options = mysql_options::node_options(&self.search_path());
             let options = OptionsFile::new(&self.text("password"), node_options.as_deref())
+                .and_then(|options| if tls::is_required(&self) { options.with_tls() } else { Ok(options) })
                 .map_err(|error| failed(format!("could not store the password for its programs: {error}")))?;
             self.options = Some(options);
         }
@@ -144,6 +146,7 @@ impl Database {
         for (variable, credential) in client.variables {
             command.env(variable, self.text(credential));
         }
+        tls::require_for_postgres(self, &mut command);
         command.args((client.arguments)(&|credential| self.text(credential)));
         command
     }

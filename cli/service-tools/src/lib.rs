@@ -203,7 +203,9 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
 
     match services.pop() {
         Some((_, Service::Database(database))) if services.is_empty() => {
-            database.with_options_file().map(Service::Database)
+            let database = database.with_options_file()?;
+            database::tls::check_mysql(&database, task)?;
+            Ok(Service::Database(database))
         }
         Some((_, service)) if services.is_empty() => Ok(service),
         Some(_) => Err(failed(format!("the application has several services: choose one of {names}"))),

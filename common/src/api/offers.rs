@@ -70,6 +70,9 @@ pub struct Offer {
     /// True if the server that applications already use has moved to this address with all its data.
     #[serde(default)]
     pub is_moved: bool,
+    /// True to allow connections without TLS, even if the server has or had it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_tls_optional: bool,
 }
 
 /// An offer, without its password.
@@ -83,6 +86,9 @@ pub struct OfferView {
     pub hostname: String,
     /// The server's port.
     pub port: u16,
+    /// True if the cluster reaches the server only with TLS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_tls: bool,
     /// The mount point, if the offer is shared storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,

@@ -59,6 +59,7 @@ features! {
         RecognizedSecrets: "sealing variables that are secrets by their name or value",
         FailedServices: "failing a job whose services cannot be provided",
         SharedProxies: "trusted proxies that all routers share",
+        OffersWithTls: "offers that require TLS",
         RedisBackups: "nightly backups of every Redis that keeps its keys",
         DeletedSchedules: "remembering the schedules of a deleted application",
         NumberedRollbacks: "rollbacks that name their release",

@@ -25,6 +25,7 @@ mod settings;
 mod slowness;
 mod storage;
 mod supervisors;
+mod tls;
 mod upgrades;
 pub(crate) mod writer;
 

@@ -6,6 +6,7 @@ use common::api::NoQuery;
 use common::api::offers::{CHECK, LIST, Offer as Offered, OfferChecked, OfferView, PUT, REMOVE};
 use common::id::PluginName;
 use common::manifest::service::{self, FILESYSTEM, PROGRAM};
+use common::protocol::Feature;
 use common::shared_directory::SharedStorage;
 use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
@@ -36,7 +37,18 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
 }
 
 async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResult<()> {
-    let Offered { plugin, hostname, port, username, password, path, connections, workspaces, is_moved } = call.body;
+    let Offered {
+        plugin,
+        hostname,
+        port,
+        username,
+        password,
+        path,
+        connections,
+        workspaces,
+        is_moved,
+        is_tls_optional,
+    } = call.body;
     // An offer that is named `postgres` would look like the default for PostgreSQL, which needs the full name.
     let plugin = if plugin == call.path { plugin } else { built_in_plugin_name(plugin) };
     if plugin.as_str() == FILESYSTEM && path.is_none() {
@@ -56,7 +68,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         (None, None) => (hostname, default_port),
     };
 
-    let offer = Offer {
+    let mut offer = Offer {
         plugin,
         hostname,
         port,
@@ -65,7 +77,17 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         storage,
         connections,
         workspaces,
+        requires_tls: false,
     };
+    if !is_tls_optional && api.read(|state| state.supports(Feature::OffersWithTls)) {
+        let previous = api.read(|state| state.offers().get(&call.path).cloned());
+        let had_tls = previous.is_some_and(|previous| {
+            let is_same_server = is_moved || (previous.hostname == offer.hostname && previous.port == offer.port);
+            previous.requires_tls && is_same_server
+        });
+        offer.requires_tls = had_tls || services::has_tls(&call.path, offer.clone(), &api.context).await;
+    }
+
     let command = Command::ChangeOffer(ChangeOffer { name: call.path, offer: Some(offer), is_moved });
     api.submit(call.key.attach_to(command)).await
 }

@@ -3,6 +3,7 @@
 
 use std::io;
 
+use common::credentials::TLS;
 use common::digest::Digest;
 use common::secret::Secret;
 use serde_json::{Map, Value, json};
@@ -30,6 +31,8 @@ pub(super) struct Account {
     pub(super) password: Secret,
     pub(super) hostname: String,
     pub(super) port: u16,
+    /// True if the server is known to have TLS.
+    pub(super) uses_tls: bool,
     /// The most connections at once.
     pub(super) connections: Option<u32>,
 }
@@ -58,6 +61,7 @@ impl Account {
             password: Secret::new(format!("{}{PASSWORD_SUFFIX}", password.reveal())),
             hostname: offer.hostname.clone(),
             port: offer.port,
+            uses_tls: offer.requires_tls,
             connections: offer.connections,
         })
     }
@@ -67,7 +71,7 @@ impl Account {
         let Self { name, login, password, hostname, port, .. } = self;
         let password = password.reveal();
         let address = self.address();
-        object(json!({
+        self.add_tls(object(json!({
             "protocol": protocol,
             "hostname": hostname,
             "port": port,
@@ -75,7 +79,16 @@ impl Account {
             "username": login,
             "password": password,
             "url": format!("{scheme}://{login}:{password}@{address}/{name}"),
-        }))
+        })))
+    }
+
+    /// Tells clients that the server has TLS. Drivers have no common parameter for that in a URL, and some would verify
+    /// the certificate.
+    pub(super) fn add_tls(&self, mut credentials: Map<String, Value>) -> Map<String, Value> {
+        if self.uses_tls {
+            credentials.insert(TLS.to_owned(), true.into());
+        }
+        credentials
     }
 
     /// All logins that may exist.

@@ -87,6 +87,7 @@ mod tests {
             password: common::secret::Secret::new(String::new()),
             hostname: String::new(),
             port: 0,
+            uses_tls: false,
             connections: None,
         }
     }

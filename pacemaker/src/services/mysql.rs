@@ -3,6 +3,7 @@
 mod activity;
 mod beside;
 mod definitions;
+mod login;
 mod read_only;
 mod routines;
 mod sessions;
@@ -13,19 +14,18 @@ use async_trait::async_trait;
 use common::api::standby::{DatabaseActivity, SlowSession};
 use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, Engine, SettingsProgress};
-use common::secret::Secret;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
+use mysql_async::Conn;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Conn, OptsBuilder};
-use pacemaker_core::records::services::Offer;
 
+use self::login::{log_in, login_options};
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
 use super::locks::LockStream;
 use super::read_only::{ReadOnlyAccount, login_of};
 use super::transfer::Export;
-use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest, await_greeting};
+use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest};
 
 /// The server's error code for a `KILL` of a session that has already ended.
 const UNKNOWN_THREAD: u16 = 1094;
@@ -187,6 +187,11 @@ impl Provider for Mysql {
         Ok(Export { content: stream::once(ready(Ok(dump.into()))).boxed(), warning: None })
     }
 
+    async fn has_tls(&self, request: ServiceRequest) -> io::Result<bool> {
+        connect(&request).await?.disconnect().await.map_err(io_error)?;
+        Ok(true)
+    }
+
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let mut connection = connect(&request).await?;
         let version: Option<String> = connection.query_first("SELECT VERSION()").await.map_err(io_error)?;
@@ -215,17 +220,7 @@ async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
     let options = login_options(offer, &offer.username, &request.administrators_password()?).init(statements);
 
     let unreachable = |error| ServiceError::Unreachable(io_error(error).to_string()).into();
-    await_greeting(offer, Conn::new(options)).await?.map_err(unreachable)
-}
-
-fn login_options(offer: &Offer, user: &str, password: &Secret) -> OptsBuilder {
-    OptsBuilder::default()
-        .ip_or_hostname(offer.hostname.clone())
-        .tcp_port(offer.port)
-        .user(Some(user.to_owned()))
-        .pass(Some(password.reveal().to_owned()))
-        // The server's Unix socket may be on another machine.
-        .prefer_socket(false)
+    log_in(request, options).await?.map_err(unreachable)
 }
 
 /// The statement that creates a database, unless it exists.

@@ -17,7 +17,6 @@ use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
 use common::replication::{FAILURE_SETTING, NO_TIME_LIMITS, REVISION_SETTING};
 use postgres_protocol::password::scram_sha_256;
-use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config};
 
@@ -157,6 +156,10 @@ impl Provider for Postgres {
         beside::discard(&request, data).await
     }
 
+    async fn has_tls(&self, request: ServiceRequest) -> io::Result<bool> {
+        connect(&request).await.map(|_| true)
+    }
+
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let client = connect(&request).await?;
 
@@ -190,11 +193,9 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
         // If an application has created functions with the names of built-in functions, they must not run with the
         // administrator's rights.
         .options(format!("-c search_path=pg_catalog {time_limits}").trim_end())
-        // The tunnels between nodes encrypt the connections to managed servers.
-        .ssl_mode(if request.is_managed { SslMode::Disable } else { SslMode::Prefer })
         .application_name("paasmaker");
 
-    let connected = await_greeting(offer, Box::pin(tls::connect(config))).await?;
+    let connected = await_greeting(offer, Box::pin(tls::connect(&config, request.tls_policy()))).await??;
     let unreachable = |error: tokio_postgres::Error| {
         // A server that is recovering or full only needs time.
         let is_busy = matches!(error.code(), Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS));

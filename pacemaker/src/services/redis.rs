@@ -5,6 +5,7 @@ mod beside;
 mod export;
 mod functions;
 mod rdb;
+mod stream;
 mod transfer;
 mod wire;
 
@@ -19,6 +20,7 @@ use serde_json::{Map, Value, json};
 use self::wire::RespClient;
 use super::account::{Account, object};
 use super::beside::{SideDatabase, Swap};
+use super::tls::TlsPolicy;
 use super::transfer::{Content, Export, ImportTarget, spawn_reader, spawn_writer};
 use super::{CheckResult, CreateResult, Provider, ServiceError, ServiceRequest};
 
@@ -47,7 +49,7 @@ impl Provider for Redis {
                 let user = ["SETUSER", &account.login, "reset", "on", &password];
                 change_accounts(client, &[&user[..], &[&keys, &channels], &ACL_RULES].concat())?;
             }
-            Ok(credentials(account, is_managed))
+            Ok(credentials(&Account { uses_tls: client.is_encrypted(), ..account.clone() }, is_managed))
         })
         .await
     }
@@ -163,6 +165,15 @@ impl Provider for Redis {
         .await
     }
 
+    async fn has_tls(&self, request: ServiceRequest) -> io::Result<bool> {
+        let password = request.administrators_password()?;
+        let offer = request.offer()?.clone();
+        // This policy recognizes a port without TLS immediately.
+        let client =
+            spawn_blocking(move || RespClient::open(&offer, password.reveal(), TlsPolicy::Preferred)).await??;
+        Ok(client.is_encrypted())
+    }
+
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let info = spawn_blocking(move || {
             let mut client = open_client(&request)?;
@@ -182,7 +193,7 @@ fn prefix(request: &ServiceRequest) -> io::Result<String> {
 }
 
 fn open_client(request: &ServiceRequest) -> io::Result<RespClient> {
-    RespClient::open(request.offer()?, request.administrators_password()?.reveal())
+    RespClient::open(request.offer()?, request.administrators_password()?.reveal(), request.tls_policy())
 }
 
 /// Talks to the server on a thread that may block.
@@ -254,16 +265,17 @@ fn credentials(account: &Account, is_managed: bool) -> Map<String, Value> {
     let password = password.reveal();
     let address = account.address();
     let username = if is_managed { DEFAULT_ACCOUNT } else { login };
+    let scheme = if account.uses_tls { "rediss" } else { "redis" };
     let mut credentials = object(json!({
         "protocol": "redis",
         "hostname": hostname,
         "port": port,
         "username": username,
         "password": password,
-        "url": format!("redis://{username}:{password}@{address}"),
+        "url": format!("{scheme}://{username}:{password}@{address}"),
     }));
     if !is_managed {
         credentials.insert("prefix".to_owned(), format!("{name}:").into());
     }
-    credentials
+    account.add_tls(credentials)
 }

@@ -57,6 +57,7 @@ impl ManagedService<'_> {
             password: self.sealer.seal(OFFER_SEAL_NAME, &self.password()),
             storage: None,
             connections: None,
+            requires_tls: false,
             workspaces: BTreeSet::new(),
         })
     }

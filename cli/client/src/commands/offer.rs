@@ -73,6 +73,9 @@ pub(crate) struct OfferArguments {
     /// The server or the storage has moved here, with all the data that applications have on it.
     #[arg(long)]
     moved: bool,
+    /// Allow connections without TLS, even if the server has or had it
+    #[arg(long)]
+    tls_optional: bool,
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> CommandResult {
@@ -127,6 +130,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
         connections: arguments.connections,
         workspaces: arguments.only.iter().cloned().collect(),
         is_moved: arguments.moved,
+        is_tls_optional: arguments.tls_optional,
     };
     connection.change(&PUT, name.clone(), &offer, &action).await?;
 
@@ -155,6 +159,8 @@ fn describe(offers: &[OfferView]) -> String {
         let workspaces = join_or(&workspaces, ", ", "all");
         let server = if offer.hostname.is_empty() {
             offer.path.clone().unwrap_or_default()
+        } else if offer.requires_tls {
+            format!("{}:{} (TLS)", offer.hostname, offer.port)
         } else {
             format!("{}:{}", offer.hostname, offer.port)
         };

@@ -38,6 +38,12 @@ impl OptionsFile {
         Ok(Self(file))
     }
 
+    /// Turns on TLS, which the programs of MariaDB before 10.10 use only on request. Those of MySQL always try it.
+    pub(super) fn with_tls(mut self) -> io::Result<Self> {
+        self.0.write_all(b"[client-mariadb]\nssl=1\n")?;
+        Ok(self)
+    }
+
     /// The argument that names the file. It must be a program's first argument.
     pub(super) fn argument(&self) -> String {
         format!("--defaults-extra-file=/proc/self/fd/{}", self.0.as_raw_fd())

@@ -2,6 +2,7 @@
 
 use super::{ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind};
 use crate::application::StopSignal;
+use crate::credentials::TLS;
 
 /// Keys with their own prefix on a Redis server.
 pub const REDIS: &str = "paasmaker.service.redis";
@@ -35,12 +36,15 @@ const CLIENT: ClientPrograms = ClientPrograms {
     package: "redis-tools",
     variables: &[("REDISCLI_AUTH", "password")],
     arguments: |credential| {
+        // Like the pacemakers, the shell does not verify the certificate.
+        let tls_options: &[&str] = if credential(TLS) == "true" { &["--tls", "--insecure"] } else { &[] };
         [("-h", "hostname"), ("-p", "port"), ("--user", "username")]
             .map(|(option, name)| [option.to_owned(), credential(name)])
             .into_iter()
             // Servers outside the platform may have no accounts.
             .filter(|[_, value]| !value.is_empty())
             .flatten()
+            .chain(tls_options.iter().map(|option| (*option).to_owned()))
             .collect()
     },
     shell: &["redis-cli"],

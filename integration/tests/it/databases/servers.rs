@@ -1,7 +1,7 @@
 //! PostgreSQL and MariaDB, as Debian has them, each started by a test for itself.
 
 use std::fs;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -64,6 +64,31 @@ impl Server {
     pub(crate) async fn kill(&mut self) -> Result<()> {
         let mut child = self.child.take().context("it runs")?;
         child.kill().await.context("killing the server")
+    }
+
+    /// Restarts the server with these arguments after its own.
+    pub(crate) async fn restart_with(&mut self, arguments: &[String]) -> Result<()> {
+        self.signal(Signal::SIGTERM)?;
+        self.child.take().context("it runs")?.wait().await?;
+
+        let own_count = self.arguments.len();
+        self.arguments.extend_from_slice(arguments);
+        let started = self.start().await;
+        self.arguments.truncate(own_count);
+        started
+    }
+
+    /// Writes a self-signed certificate with its key to a file of the server, and returns the path.
+    pub(crate) fn write_certificate(&self) -> Result<String> {
+        let key = rcgen::KeyPair::generate()?;
+        let certificate = rcgen::CertificateParams::default().self_signed(&key)?;
+        let path = self.directory().join("server.pem");
+        fs::write(&path, format!("{}{}", certificate.pem(), key.serialize_pem()))?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
+        if nix::unistd::geteuid().is_root() {
+            chown(&path, Some(NOBODY), Some(NOBODY))?;
+        }
+        path_to_string(&path)
     }
 
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {

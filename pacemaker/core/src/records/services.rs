@@ -30,6 +30,9 @@ pub struct Offer {
     pub connections: Option<u32>,
     /// The workspaces whose applications may use it. Empty means all.
     pub workspaces: BTreeSet<WorkspaceStub>,
+    /// True if the server had TLS when it was offered. Connections without TLS are then refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_tls: bool,
 }
 
 impl Offer {

@@ -4,6 +4,7 @@ use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::job::{JobKind, StepName};
 use common::manifest::service::{KINDS, PROGRAM, runs_in_image, serverless};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::OFFERS_MAX;
@@ -30,6 +31,10 @@ pub struct ChangeOffer {
 }
 
 impl LogCommand for ChangeOffer {
+    fn needs(&self) -> Option<Feature> {
+        self.offer.as_ref()?.requires_tls.then_some(Feature::OffersWithTls)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.offer {
             Some(Offer { storage: Some(storage), .. }) => format!("offered `{}` in {}", self.name, storage.mount_point),

@@ -82,6 +82,7 @@ impl Server {
             password: sealer.seal(OFFER_SEAL_NAME, ""),
             storage: None,
             connections: None,
+            requires_tls: false,
             workspaces: BTreeSet::new(),
         };
         let request = ServiceRequest {

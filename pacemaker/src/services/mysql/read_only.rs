@@ -13,9 +13,10 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable as _;
 
 use super::definitions::quoted;
-use super::{connect, end_sessions, io_error, login_options, pattern};
+use super::login::{log_in, login_options};
+use super::{connect, end_sessions, io_error, pattern};
+use crate::services::ServiceRequest;
 use crate::services::read_only::{ReadOnlyAccount, STATEMENT_SECONDS_MAX};
-use crate::services::{ServiceRequest, await_greeting};
 
 /// The error codes for an unknown user or a wrong password, for missing rights to the database, and for a locked
 /// account in MySQL and in MariaDB.
@@ -121,7 +122,7 @@ async fn can_log_in(request: &ServiceRequest, account: &ReadOnlyAccount) -> io::
     let offer = request.offer()?;
     let options = login_options(offer, &account.login, &account.password).db_name(Some(account.database.clone()));
 
-    match await_greeting(offer, Conn::new(options)).await? {
+    match log_in(request, options).await? {
         Ok(connection) => connection.disconnect().await.map(|()| true).map_err(io_error),
         Err(mysql_async::Error::Server(error)) if error.code == USER_LIMIT_REACHED => Ok(true),
         Err(mysql_async::Error::Server(error)) if LOGIN_REFUSED.contains(&error.code) => Ok(false),

@@ -1,4 +1,4 @@
-//! Connects to a PostgreSQL server with TLS if it has it, as its own tools do with `sslmode=prefer`.
+//! Connects to a PostgreSQL server with TLS, as its own tools do with `sslmode=prefer` or `require`.
 
 use std::error::Error as _;
 use std::io;
@@ -15,26 +15,34 @@ use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream}
 use tokio_postgres::{Client, Config, Connection, Error, Socket};
 use tokio_rustls::TlsConnector;
 
-/// Logs in with TLS, unless `config` disables it or the server cannot use it.
-pub(super) async fn connect(mut config: Config) -> Result<(Client, Connection<Socket, EncryptedStream>), Error> {
-    let first_attempt = config.connect(PreferTls).await;
-    match first_attempt {
-        Err(error) if config.get_ssl_mode() == SslMode::Prefer && may_work_without_tls(&error) => {
-            let connected = config.ssl_mode(SslMode::Disable).connect(PreferTls).await?;
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "could not log in to an offered PostgreSQL server with TLS: the connection is not encrypted"
-            );
-            Ok(connected)
-        }
-        result => result,
-    }
+use crate::services::tls::{TlsFailure, TlsPolicy, log_in};
+
+type Connected = (Client, Connection<Socket, EncryptedStream>);
+
+/// Logs in. The outer error means that TLS is required and does not work.
+pub(super) async fn connect(config: &Config, policy: TlsPolicy) -> io::Result<Result<Connected, Error>> {
+    let attempt = |policy: TlsPolicy| {
+        let mut config = config.clone();
+        config.ssl_mode(match policy {
+            TlsPolicy::Off => SslMode::Disable,
+            TlsPolicy::Preferred => SslMode::Prefer,
+            TlsPolicy::Required => SslMode::Require,
+        });
+        Box::pin(async move { config.connect(PreferTls).await })
+    };
+    log_in(policy, attempt, tls_failure).await
 }
 
-/// True if the handshake failed, or if `pg_hba.conf` has no line for the connection. A wrong password is final.
-fn may_work_without_tls(error: &Error) -> bool {
-    let is_handshake = error.source().is_some_and(|source| source.is::<HandshakeError>());
-    is_handshake || error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+/// A wrong password and an unreachable server are not failures of TLS.
+fn tls_failure(error: &Error) -> Option<TlsFailure> {
+    if let Some(code) = error.code() {
+        // `pg_hba.conf` has no line for the connection.
+        return (*code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION).then_some(TlsFailure::Unusable);
+    }
+
+    // The cause is a failed handshake, or a server without TLS, for which the library has no type.
+    let cause = error.source()?;
+    (!cause.is::<io::Error>()).then_some(TlsFailure::Unusable)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -158,9 +166,9 @@ mod tests {
             stream
         };
 
-        let (connected, _stream) = tokio::join!(connect(config), server);
+        let (connected, _stream) = tokio::join!(connect(&config, TlsPolicy::Preferred), server);
 
-        assert_eq!(connected.err().map(|error| error.to_string()), None);
+        assert_eq!(connected.unwrap().err().map(|error| error.to_string()), None);
     }
 
     #[tokio::test]
@@ -173,8 +181,21 @@ mod tests {
             stream
         };
 
-        let (connected, _stream) = tokio::join!(connect(config), server);
+        let (connected, _stream) = tokio::join!(connect(&config, TlsPolicy::Preferred), server);
 
-        assert_eq!(connected.err().map(|error| error.to_string()), None);
+        assert_eq!(connected.unwrap().err().map(|error| error.to_string()), None);
+    }
+
+    #[tokio::test]
+    async fn server_that_has_lost_its_tls_gets_no_login() {
+        for answer in [b"N", b"S"] {
+            let (listener, config) = listen().await;
+            let server = async { drop(answer_tls_request(&listener, answer).await) };
+
+            let (connected, ()) = tokio::join!(connect(&config, TlsPolicy::Required), server);
+
+            let message = connected.err().unwrap().to_string();
+            assert!(message.contains("--tls-optional"), "{message}");
+        }
     }
 }

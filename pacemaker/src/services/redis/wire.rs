@@ -2,11 +2,13 @@
 //! large they are.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
-use crate::services::{CONNECT_LIMIT, ServiceError, TIMEOUT};
 use pacemaker_core::records::services::Offer;
+
+use super::stream::{RedisStream, explain_timeout};
+use crate::services::tls::TlsPolicy;
+use crate::services::{ServiceError, TIMEOUT};
 
 /// The longest line: the text of an error. All other lines contain a number.
 const LINE_MAX_BYTES: u64 = 64 * 1024;
@@ -21,30 +23,25 @@ const SNAPSHOT_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// A connection for a thread that may block.
 pub(super) struct RespClient {
-    reader: BufReader<TcpStream>,
-    writer: BufWriter<TcpStream>,
+    reader: BufReader<RedisStream>,
+    writer: BufWriter<RedisStream>,
 }
 
 impl RespClient {
     /// Connects with the administrator's account.
-    pub(super) fn open(offer: &Offer, password: &str) -> io::Result<Self> {
-        let socket = connect((offer.hostname.as_str(), offer.port).to_socket_addrs()?)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(CONNECT_LIMIT))?;
-        socket.set_write_timeout(Some(TIMEOUT))?;
-        let mut client = Self { reader: BufReader::new(socket.try_clone()?), writer: BufWriter::new(socket) };
+    pub(super) fn open(offer: &Offer, password: &str, policy: TlsPolicy) -> io::Result<Self> {
+        let stream = RedisStream::open(offer, policy)?;
+        let mut client = Self { reader: BufReader::new(stream.clone()), writer: BufWriter::new(stream) };
 
         let user = offer.username.as_bytes();
-        let login = client.execute(&[b"AUTH", user, password.as_bytes()]);
-        if login.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
-            let hostname = &offer.hostname;
-            let port = offer.port;
-            return Err(io::Error::other(format!("{hostname}:{port} does not answer")));
-        }
-        login?;
+        client.execute(&[b"AUTH", user, password.as_bytes()]).map_err(|error| explain_timeout(offer, error))?;
 
-        client.reader.get_ref().set_read_timeout(Some(TIMEOUT))?;
+        client.reader.get_ref().set_read_timeout(TIMEOUT)?;
         Ok(client)
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.reader.get_ref().is_encrypted()
     }
 
     /// Queues a command, which is sent when there is enough to send.
@@ -80,7 +77,7 @@ impl RespClient {
     }
 
     /// Asks for a snapshot, as a replica that wants no later changes, and returns its bytes.
-    pub(super) fn into_snapshot(mut self) -> io::Result<io::Take<BufReader<TcpStream>>> {
+    pub(super) fn into_snapshot(mut self) -> io::Result<io::Take<BufReader<RedisStream>>> {
         self.execute(&[b"REPLCONF", b"rdb-only", b"1"])?;
         self.send(&[b"SYNC"])?;
         self.writer.flush()?;
@@ -209,18 +206,6 @@ impl RespClient {
     }
 }
 
-/// Tries each address of a server, because it may listen on only one of them.
-fn connect(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream> {
-    let mut result = Err(io::Error::other("its hostname has no address"));
-    for address in addresses {
-        result = TcpStream::connect_timeout(&address, CONNECT_LIMIT);
-        if result.is_ok() {
-            break;
-        }
-    }
-    result
-}
-
 /// Writes a command in the format of the protocol.
 pub(super) fn write_command(out: &mut impl Write, args: &[&[u8]]) -> io::Result<()> {
     write!(out, "*{}\r\n", args.len())?;
@@ -294,24 +279,4 @@ fn server_error(message: &[u8]) -> io::Error {
 fn protocol_error() -> io::Error {
     let reason = "it ends too early, or is not in Redis' protocol";
     io::Error::new(io::ErrorKind::InvalidData, reason)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    #[test]
-    fn server_is_found_at_its_second_address() {
-        let listen = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let closed = listen();
-        let open = listen();
-        let addresses = [&closed, &open].map(|listener| listener.local_addr().unwrap());
-        drop(closed);
-
-        let connected = connect(addresses.into_iter()).unwrap();
-
-        assert_eq!(connected.peer_addr().unwrap(), addresses[1]);
-    }
 }

@@ -195,6 +195,8 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
         "plugin": "paasmaker.service.postgres",
         "hostname": "db1",
         "username": "admin",
+        // Otherwise, the pacemaker would connect to the server.
+        "is_tls_optional": true,
         "workspaces": ["vault"]
     });
     let response = pacemaker.request(Method::PUT, "/v1/offers/small").json(&offer).send().await.unwrap();

@@ -36,6 +36,7 @@ pub fn offer_views(state: &State) -> Vec<OfferView> {
             plugin: offer.plugin.clone(),
             hostname: offer.hostname.clone(),
             port: offer.port,
+            requires_tls: offer.requires_tls,
             path: offer.storage.as_ref().map(|storage| storage.mount_point.clone()),
             workspaces: offer.workspaces.clone(),
             services: u64::try_from(services).unwrap_or(u64::MAX),

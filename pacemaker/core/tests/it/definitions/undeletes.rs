@@ -49,6 +49,7 @@ fn offer_buckets(hostname: &str) -> Command {
         password: Sealed("00".to_owned()),
         storage: None,
         connections: None,
+        requires_tls: false,
         workspaces: BTreeSet::new(),
     };
     Command::ChangeOffer(ChangeOffer { name: plugin, offer: Some(offer), is_moved: false })

@@ -98,6 +98,7 @@ fn queue_gets_a_managed_redis_although_one_is_offered() {
         password: Sealed("00".to_owned()),
         storage: None,
         connections: None,
+        requires_tls: false,
         workspaces: BTreeSet::new(),
     };
     let change = ChangeOffer { name: offer.plugin.clone(), offer: Some(offer), is_moved: false };

@@ -153,6 +153,7 @@ pub(super) fn offer_to(workspaces: &[&str]) -> Command {
             password: Sealed("00".to_owned()),
             storage: None,
             connections: None,
+            requires_tls: false,
             workspaces,
         }),
         is_moved: false,

@@ -27,6 +27,7 @@ fn offer(plugin: &str, path: &str, is_moved: bool) -> Command {
             password: Sealed(String::new()),
             storage: Some(SharedStorage { mount_point: path.to_owned(), cluster: "one".to_owned() }),
             connections: None,
+            requires_tls: false,
             workspaces: BTreeSet::new(),
         }),
         is_moved,
