@@ -10,19 +10,24 @@ mod tests;
 use std::fmt;
 use std::io::{self, Read};
 
+use bzip2::bufread::BzDecoder;
 use flate2::read::DeflateDecoder;
+use lzma_rust2::XzReader;
 
 use super::decompress::{Decoder, GZIP_MAGIC, ZSTD_MAGIC};
 
 /// The number of bytes that are read to recognize a file. A private key may follow a chain of certificates.
 const HEAD_BYTES: u64 = 16 << 10;
 
-/// The number of bytes that are searched in an archive. A site's other requests wait meanwhile.
+/// The number of bytes that are searched in an archive. A site's other requests wait meanwhile. It includes the first
+/// block of bzip2, which has up to 900 kB and can only be decoded as a whole.
 const ARCHIVE_BYTES: u64 = 1 << 20;
 
 /// The most files that are searched in an archive, because each one may have to be decompressed.
 const MEMBERS_MAX: usize = 200;
 
+const XZ_MAGIC: &[u8] = b"\xfd7zXZ\0";
+const BZIP2_MAGIC: &[u8] = b"BZh";
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
 /// The size of the header of a file in a zip archive, up to the file's name.
 const ZIP_HEADER_BYTES: usize = 30;
@@ -69,7 +74,11 @@ impl SensitiveContent {
         file.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes)?;
         let is_packed = [GZIP_MAGIC, ZSTD_MAGIC, ZIP_MAGIC].iter().any(|magic| bytes.starts_with(magic));
         if !is_packed && !is_tar(&bytes) {
-            return Ok(signatures::recognize(name, &bytes));
+            let content = signatures::recognize(name, &bytes);
+            let is_compressed = bytes.starts_with(XZ_MAGIC) || bytes.starts_with(BZIP2_MAGIC);
+            if content.is_some() || !is_compressed {
+                return Ok(content);
+            }
         }
 
         file.take(ARCHIVE_BYTES).read_to_end(&mut bytes)?;
@@ -77,14 +86,14 @@ impl SensitiveContent {
             return Ok(search_zip(&bytes));
         }
 
-        let head = decompress(&bytes, HEAD_BYTES);
+        let head = decompress_file(&bytes, HEAD_BYTES);
         if !is_tar(&head) {
             return Ok(signatures::recognize(name, &head));
         }
         if head.starts_with(CLUSTER_INDEX) || is_exported_directory(&bytes, &head) {
             return Ok(Some(Self::Backup));
         }
-        Ok(search_tar(&decompress(&bytes, ARCHIVE_BYTES)))
+        Ok(search_tar(&decompress_file(&bytes, ARCHIVE_BYTES)))
     }
 }
 
@@ -141,7 +150,20 @@ fn recognize_member(name: &str, content: impl Read) -> Option<SensitiveContent> 
     signatures::recognize(name, &decompress(&intact_beginning(content, HEAD_BYTES), HEAD_BYTES))
 }
 
-/// Up to `limit` bytes of the content, whether it is compressed or not.
+/// Like [`decompress`], but also for xz and bzip2. These are too slow to try on every file of an archive.
+fn decompress_file(bytes: &[u8], limit: u64) -> Vec<u8> {
+    // Only the first stream is read, because each stream allocates its own buffers.
+    if bytes.starts_with(XZ_MAGIC) {
+        // The decoder's memory grows with its output, whatever size of dictionary the file declares.
+        intact_beginning(XzReader::new(bytes, false), limit)
+    } else if bytes.starts_with(BZIP2_MAGIC) {
+        intact_beginning(BzDecoder::new(bytes), limit)
+    } else {
+        decompress(bytes, limit)
+    }
+}
+
+/// Up to `limit` bytes of the content, whether it is plain or compressed with gzip or zstd.
 fn decompress(bytes: &[u8], limit: u64) -> Vec<u8> {
     Decoder::open(bytes).map(|decoder| intact_beginning(decoder, limit)).unwrap_or_default()
 }

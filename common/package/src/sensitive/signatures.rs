@@ -4,7 +4,7 @@
 
 use common::manifest::service::POSTGRES_BACKUP_START;
 
-use super::SensitiveContent;
+use super::{BZIP2_MAGIC, SensitiveContent, XZ_MAGIC};
 use crate::contents::PULLED_HEADER;
 
 /// The first bytes of formats that need no further evidence.
@@ -30,8 +30,8 @@ const MAGICS: [(&[u8], SensitiveContent); 15] = [
     (b"\xce\xce\xce\xce\0\0\0", SensitiveContent::PrivateKey),
 ];
 
-/// The first bytes of xz, bzip2, lz4 and 7-Zip. There is no decoder for them here, so the file's name decides.
-const OPAQUE_MAGICS: [&[u8]; 4] = [b"\xfd7zXZ\0", b"BZh", b"\x04\x22\x4d\x18", b"7z\xbc\xaf\x27\x1c"];
+/// The first bytes of xz, bzip2, lz4 and 7-Zip. They are not always decoded, so the file's name counts too.
+const OPAQUE_MAGICS: [&[u8]; 4] = [XZ_MAGIC, BZIP2_MAGIC, b"\x04\x22\x4d\x18", b"7z\xbc\xaf\x27\x1c"];
 const DUMP_EXTENSIONS: [&str; 5] = ["sql", "dump", "rdb", "sqlite", "sqlite3"];
 const KEY_EXTENSIONS: [&str; 2] = ["pem", "key"];
 

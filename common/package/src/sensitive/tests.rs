@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use bzip2::write::BzEncoder;
 use flate2::write::{DeflateEncoder, GzEncoder};
 use flate2::{Compression, GzBuilder};
 
@@ -12,6 +13,12 @@ const KEY: &str = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
 const DUMP: &str = "--\n-- PostgreSQL database dump\n--\n";
 const LINES: &str = "BUCKET=s3://backups\nACCESS_KEY=name\nSECRET_KEY=abc\nCLUSTER=b220\nPASSPHRASE=\n";
+/// `DUMP` after `xz -9`, which declares a dictionary of 64 MiB.
+const XZ_DUMP: &[u8] =
+    b"\xfd\x37\x7a\x58\x5a\x00\x00\x04\xe6\xd6\xb4\x46\x02\x00\x21\x01\x1c\x00\x00\x00\x10\xcf\x58\xcc\x01\x00\
+    \x21\x2d\x2d\x0a\x2d\x2d\x20\x50\x6f\x73\x74\x67\x72\x65\x53\x51\x4c\x20\x64\x61\x74\x61\x62\x61\x73\x65\
+    \x20\x64\x75\x6d\x70\x0a\x2d\x2d\x0a\x00\x00\x00\xfc\x81\x42\x20\xd7\x63\xc9\x21\x00\x01\x3a\x22\xb6\x2a\
+    \x4f\xd0\x1f\xb6\xf3\x7d\x01\x00\x00\x00\x00\x04\x59\x5a";
 
 fn recognize(name: &str, bytes: &[u8]) -> Option<SensitiveContent> {
     SensitiveContent::recognize(name, bytes).unwrap()
@@ -19,6 +26,12 @@ fn recognize(name: &str, bytes: &[u8]) -> Option<SensitiveContent> {
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn bzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = BzEncoder::new(Vec::new(), bzip2::Compression::best());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
@@ -67,6 +80,16 @@ fn secrets_and_data_are_recognized_under_any_name_and_compression() {
             assert_eq!(recognize("file.txt", form), Some(expected), "{index}: {}", bytes.escape_ascii());
         }
     }
+}
+
+#[test]
+fn xz_and_bzip2_are_judged_by_their_content() {
+    assert_eq!(recognize("a", XZ_DUMP), Some(Dump));
+    assert_eq!(recognize("a", &XZ_DUMP[..20]), None);
+    assert_eq!(recognize("a", &bzip(KEY.as_bytes())), Some(PrivateKey));
+    assert_eq!(recognize("a", &bzip(&tar_of("b", DUMP.as_bytes()))), Some(Dump));
+    assert_eq!(recognize("a", &bzip(CERTIFICATE.as_bytes())), None);
+    assert_eq!(recognize("a", b"BZh is how bzip2 begins"), None);
 }
 
 #[test]
