@@ -22,7 +22,7 @@ const SEARCH_DEPTH: u8 = 8;
 const SCRIPT_EXTENSIONS: [&str; 4] = ["php", "phtml", "inc", "tpl"];
 /// Settings for which PHP's defaults are too strict or too lax for a server. A `.user.ini` next to the scripts takes
 /// precedence.
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 8] = [
     // Avoids duplicate and split lines, because the process manager already forwards the output.
     "fastcgi.logging=0",
     // Debian turns this off, and uses a cron job instead, which does not run here.
@@ -32,6 +32,9 @@ const SETTINGS: [&str; 7] = [
     "display_errors=0",
     "log_errors=1",
     "expose_php=0",
+    // By default, PHP keeps running the old code of a changed script for two seconds. An installer that has rewritten
+    // the settings would then be followed by a page that leads back to it.
+    "opcache.revalidate_freq=0",
 ];
 
 /// A running `php-fpm`, and its directory.

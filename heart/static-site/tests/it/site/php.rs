@@ -76,6 +76,22 @@ async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
 }
 
 #[tokio::test]
+async fn rewritten_script_takes_effect_with_the_next_request() {
+    let site = site().await;
+    let path = site.root().join("settings.php");
+    fs::write(&path, "<?php echo 'installer';").unwrap();
+    // PHP does not cache a script that has just been written.
+    let earlier = std::time::SystemTime::now() - Duration::from_secs(60);
+    fs::File::open(&path).unwrap().set_modified(earlier).unwrap();
+    assert_eq!(site.get("/settings.php").await.text().await.unwrap(), "installer");
+
+    fs::write(&path, "<?php echo 'shop';").unwrap();
+
+    assert_eq!(site.get("/settings.php").await.text().await.unwrap(), "shop");
+    end(site).await;
+}
+
+#[tokio::test]
 async fn small_page_is_sent_in_one_piece_but_head_claims_no_length() {
     let site = site().await;
 
