@@ -15,6 +15,7 @@ pub mod http;
 pub mod instance_request;
 pub mod liveness;
 pub mod openid;
+pub mod page_search;
 pub mod registry;
 pub mod retry;
 pub mod rule_key;

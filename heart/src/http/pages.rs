@@ -3,8 +3,9 @@
 use axum::extract::{Path, State};
 use axum::routing::post;
 use axum::{Json, Router};
-use common::api::conditions::{KILL_HUNG, PageRequest, PageResponse, REQUEST_PAGE};
+use common::api::conditions::{KILL_HUNG, PageResponse, REQUEST_PAGE};
 use common::id::InstanceId;
+use node::page_search::{PageSearch, SearchedPage};
 
 use crate::instances::execute::Executor;
 
@@ -15,22 +16,22 @@ pub(super) fn routes(executor: Executor) -> Router {
 async fn get_page(
     State(executor): State<Executor>,
     Path(instance): Path<InstanceId>,
-    Json(request): Json<PageRequest>,
-) -> Json<PageResponse> {
+    Json(search): Json<PageSearch>,
+) -> Json<SearchedPage> {
     let server = executor.servers.lock().get(&instance).cloned();
-    let mut response = match server {
-        Some(server) => server.get(&request).await,
+    let mut page = match server {
+        Some(server) => server.get(&search).await,
         // Not an error of this route, because the leader lets a release pass if it cannot ask the heart.
-        None => PageResponse {
-            description: "no response (its process is not running)".to_owned(),
-            ..PageResponse::default()
-        },
+        None => {
+            let description = "no response (its process is not running)".to_owned();
+            SearchedPage { response: PageResponse { description, ..PageResponse::default() }, is_installer: false }
+        }
     };
 
-    if !response.works() {
-        response.output_tail = executor.final_output(instance).await;
+    if !page.response.works() {
+        page.response.output_tail = executor.final_output(instance).await;
     }
-    Json(response)
+    Json(page)
 }
 
 async fn kill(
@@ -47,6 +48,7 @@ async fn kill(
 
 #[cfg(test)]
 mod tests {
+    use common::api::conditions::PageRequest;
     use common::time::Span;
 
     use super::*;
@@ -57,9 +59,11 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let (executor, _events) = samples::executor(temp_dir.path());
         let request = PageRequest { host: "shop.test".to_owned(), path: "/".to_owned(), timeout: Span::seconds(5) };
+        let search = serde_json::from_str(&serde_json::to_string(&request).unwrap()).unwrap();
 
-        let Json(response) = get_page(State(executor), Path(InstanceId(1)), Json(request)).await;
+        let Json(page) = get_page(State(executor), Path(InstanceId(1)), Json(search)).await;
 
+        let response: PageResponse = serde_json::from_str(&serde_json::to_string(&page).unwrap()).unwrap();
         assert!(response.is_error() && !response.has_timed_out);
     }
 }

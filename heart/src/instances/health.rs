@@ -10,6 +10,7 @@ mod bind_option;
 mod check;
 mod command;
 mod debugger;
+mod installer;
 mod other_port;
 pub(crate) mod page;
 mod probe;

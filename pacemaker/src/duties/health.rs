@@ -12,6 +12,7 @@ use common::api::conditions::{KILL_HUNG, PageRequest, PageResponse, REQUEST_PAGE
 use common::id::ApplicationId;
 use common::time::Span;
 use futures_util::future::join_all;
+use node::page_search::{PageSearch, SearchedPage};
 use pacemaker_client::Waker;
 use pacemaker_core::command::{Command, FailRelease, StartBaseline};
 use pacemaker_core::records::health::{ReleaseWatch, Symptom};
@@ -70,6 +71,12 @@ impl Examiner {
     async fn get_if_awake(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
         let request = PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT };
         self.post(source, REQUEST_PAGE, &request).await
+    }
+
+    /// Requests a page, and asks whether it is an installer. None if the heart cannot say.
+    async fn search_page(&self, source: &PageSource, path: &str) -> Option<SearchedPage> {
+        let request = PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT };
+        self.post(source, REQUEST_PAGE, &PageSearch { request, seeks_installer: true }).await
     }
 
     async fn kill(&self, source: &PageSource, reason: &str) {

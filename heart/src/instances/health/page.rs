@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use common::api::conditions::{PageRequest, PageResponse};
+use common::api::conditions::PageResponse;
 use common::id::InstanceId;
+use node::page_search::{PageSearch, SearchedPage};
 use parking_lot::Mutex;
 
 use super::StartCheck;
 use super::check::excerpt;
-use super::probe::Probe;
+use super::installer;
+use super::probe::{Probe, ProbeDepth};
 use crate::machine::listening::{Listener, listener};
 use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::Secrets;
@@ -40,14 +42,17 @@ impl Server {
     }
 
     /// Sends one request.
-    pub(crate) async fn get(self, request: &PageRequest) -> PageResponse {
+    pub(crate) async fn get(self, search: &PageSearch) -> SearchedPage {
+        let request = &search.request;
         let address = match listener(self.at.port(), self.at.ip(), &self.shim) {
             Ok(Listener::Instance { local_ip }) => SocketAddr::new(local_ip, self.at.port()),
             _ => self.at,
         };
 
         let probe = Probe { address, hostname: Some(&request.host), path: &request.path };
-        let result = tokio::time::timeout(request.timeout.duration(), probe.send()).await;
+        let depth = if search.seeks_installer { ProbeDepth::Html } else { ProbeDepth::Head };
+        let result = tokio::time::timeout(request.timeout.duration(), probe.fetch(depth)).await;
+        let is_installer = matches!(&result, Ok(Ok(response)) if installer::is_installer(&response.html));
         let has_timed_out = result.is_err();
         let location = match &result {
             Ok(Ok(response)) => response.location.clone(),
@@ -66,6 +71,7 @@ impl Server {
             Ok(Err(error)) => (None, format!("no response ({error})")),
             Err(_) => (None, format!("no response within {}", request.timeout)),
         };
-        PageResponse { status, location, has_timed_out, description, output_tail: String::new() }
+        let response = PageResponse { status, location, has_timed_out, description, output_tail: String::new() };
+        SearchedPage { response, is_installer }
     }
 }

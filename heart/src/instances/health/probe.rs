@@ -7,13 +7,15 @@ use futures_util::future::{Either, select};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::header::LOCATION;
+use hyper::header::{CONTENT_TYPE, LOCATION};
 use hyper_util::rt::TokioIo;
 use node::instance_request;
 use tokio::net::TcpStream;
 
 /// How many bytes of an error page to read.
 const PREFIX_BYTES: usize = 1024;
+/// How many bytes of HTML to read. The forms of installers begin well before that.
+const HTML_BYTES: usize = 128 << 10;
 
 /// The response to a probe.
 #[derive(Debug)]
@@ -23,6 +25,15 @@ pub(super) struct ProbeResponse {
     pub(super) location: Option<String>,
     /// The first bytes of an error page.
     pub(super) prefix: Vec<u8>,
+    /// The beginning of a working page, with [`ProbeDepth::Html`].
+    pub(super) html: Vec<u8>,
+}
+
+/// How much of a working page a probe waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProbeDepth {
+    Head,
+    Html,
 }
 
 /// A request to send.
@@ -37,6 +48,11 @@ pub(super) struct Probe<'a> {
 impl Probe<'_> {
     /// Sends the request on a new connection.
     pub(super) async fn send(&self) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
+        self.fetch(ProbeDepth::Head).await
+    }
+
+    /// Like [`send`](Self::send), but may also read a working page.
+    pub(super) async fn fetch(&self, depth: ProbeDepth) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
         let stream = TcpStream::connect(self.address).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
 
@@ -50,11 +66,16 @@ impl Probe<'_> {
             let status = response.status().as_u16();
             let location = if response.status().is_redirection() { response.headers().get(LOCATION) } else { None };
             let location = location.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-            let prefix = match status {
-                ..400 => Vec::new(),
-                _ => read_prefix(response.into_body()).await,
-            };
-            Ok(ProbeResponse { status, location, prefix })
+            let is_html =
+                response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+
+            let mut result = ProbeResponse { status, location, prefix: Vec::new(), html: Vec::new() };
+            if status >= 400 {
+                result.prefix = read_prefix(response.into_body()).await;
+            } else if status == 200 && is_html && depth == ProbeDepth::Html {
+                result.html = read_html(response.into_body()).await?;
+            }
+            Ok::<_, Box<dyn Error + Send + Sync>>(result)
         };
 
         let exchange = std::pin::pin!(exchange);
@@ -76,4 +97,15 @@ async fn read_prefix(mut body: Incoming) -> Vec<u8> {
     }
     prefix.truncate(PREFIX_BYTES);
     prefix
+}
+
+/// Fails if the page breaks off, because a part of an installer could pass for an installed site.
+async fn read_html(mut body: Incoming) -> Result<Vec<u8>, hyper::Error> {
+    let mut html = Vec::new();
+    while html.len() < HTML_BYTES
+        && let Some(frame) = body.frame().await
+    {
+        html.extend(frame?.into_data().unwrap_or_default());
+    }
+    Ok(html)
 }

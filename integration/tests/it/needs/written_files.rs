@@ -5,7 +5,8 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, default_timeout, pm_program};
+use common::rules::TICKET_PATH;
+use integration::{Connection, DevProcess, default_timeout, eventually, pm_program};
 use testing::{need, require};
 use tokio::process::Command;
 
@@ -35,6 +36,12 @@ const PROJECT: [(&str, &str); 5] = [
     ("uploads/index.php", "<?php // Nothing to see."),
     ("uploads/users/index.php", "<?php // Nothing to see."),
 ];
+
+/// A first page with the form of Nextcloud's installer.
+const KNOWN_INSTALLER: &str = r#"<?php
+if (isset($_GET['install'])) touch('installed');
+echo is_file('installed') ? 'cloud' : '<form><input name="install"><input name="adminlogin"></form>';
+"#;
 
 const KEEP_COMMAND: &str = "keep shop settings.ini";
 const DROP_COMMAND: &str = "env set shop PAASMAKER_DISPOSABLE_PATHS=settings.ini";
@@ -102,7 +109,31 @@ async fn deployment_does_not_reopen_the_installer_and_asks_about_a_file_that_it_
     dev.get(&host, "/?edit").await?;
     pm_line(&dev, &deploy).await?;
     assert_eq!(body(&dev, "shop").await?, "ann upload sample");
+
+    check_that_only_the_owner_installs(&dev).await?;
     dev.mark_passed();
+    Ok(())
+}
+
+async fn check_that_only_the_owner_installs(dev: &DevProcess) -> Result<()> {
+    let project = write(dev, "cloud", &[("index.php", KNOWN_INSTALLER)])?;
+    let hostname = DevProcess::host("cloud");
+    pm_line(dev, &format!("deploy {project}")).await?;
+    assert_eq!(dev.get(&hostname, "/?install").await?.status, 401);
+
+    let link = pm_line(dev, "open cloud").await?.stdout;
+    let (origin, ticket) = link.trim().split_once(TICKET_PATH).context("the link has a ticket")?;
+    let host = origin.trim_start_matches("http://");
+    let entry = dev.get(host, &format!("{TICKET_PATH}{ticket}")).await?;
+    let cookie = entry.header("set-cookie").and_then(|cookie| cookie.split(';').next()).context("a session")?;
+    let request = format!("GET /?install HTTP/1.1\r\nhost: {host}\r\ncookie: {cookie}\r\n\r\n");
+    let installed = Connection::open(dev.router()?).await?.send(&request).await?;
+    assert_eq!(installed.status, 200);
+
+    eventually("the site opens by itself", || async {
+        (dev.get(&hostname, "/").await.ok()?.text() == "cloud").then_some(())
+    })
+    .await?;
     Ok(())
 }
 

@@ -20,6 +20,8 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 const REDIRECTS_MAX: usize = 5;
 /// The time in which a first release may warm up. Routers hold its requests for 30 seconds.
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time in which a first release that is already public is still searched, because its page has not responded.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two requests to a release that warms up, and between two attempts to record a result.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two requests to a closed application: its owner expects it to open right after the installation.
@@ -32,7 +34,9 @@ enum FirstPage {
     Ordinary,
     /// A server error.
     Broken,
-    /// No response, or a status from 502 to 504.
+    /// No response within the time limit.
+    Silent,
+    /// A failed connection, or a status from 502 to 504.
     WarmingUp,
     /// The heart could not be asked.
     Unknown,
@@ -66,8 +70,25 @@ impl Duty for FirstSearches {
 
         // An application that could not be asked stays closed until a repeated search opens it.
         let is_found = matches!(page, FirstPage::Installer | FirstPage::Unknown);
-        record(&self.0, search, is_found).await
+        let outcome = record(&self.0, search, is_found).await;
+        if page == FirstPage::Silent && outcome == AttemptOutcome::Done {
+            return search_silent_release(&self.0, search).await;
+        }
+        outcome
     }
+}
+
+/// Closes the application if its slow first page turns out to be an installer. The deployment does not wait for this.
+async fn search_silent_release(examiner: &Examiner, search: &InstallerSearch) -> AttemptOutcome {
+    let started = Instant::now();
+    while started.elapsed() < SILENCE_TIMEOUT {
+        match request_pages(examiner, search).await {
+            FirstPage::Silent => {}
+            FirstPage::Installer => return record(examiner, search, true).await,
+            FirstPage::Ordinary | FirstPage::Broken | FirstPage::WarmingUp | FirstPage::Unknown => break,
+        }
+    }
+    AttemptOutcome::Done
 }
 
 /// Opens the applications that have been installed.
@@ -133,9 +154,16 @@ async fn follow_redirects(examiner: &Examiner, source: &PageSource, hostnames: &
         let source = PageSource { host, ..source.clone() };
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         let path = format!("{}{query}", url.path());
-        let Some(response) = examiner.get_if_awake(&source, &path).await else {
+        let Some(page) = examiner.search_page(&source, &path).await else {
             return FirstPage::Unknown;
         };
+        if page.is_installer {
+            return FirstPage::Installer;
+        }
+        let response = page.response;
+        if response.has_timed_out {
+            return FirstPage::Silent;
+        }
 
         let Some(location) = response.location else {
             return match response.status {
