@@ -78,7 +78,7 @@ async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
 #[tokio::test]
 async fn rewritten_script_takes_effect_with_the_next_request() {
     let site = site().await;
-    let path = site.root().join("settings.php");
+    let path = site.root().join("public/settings.php");
     fs::write(&path, "<?php echo 'installer';").unwrap();
     // PHP does not cache a script that has just been written.
     let earlier = std::time::SystemTime::now() - Duration::from_secs(60);
