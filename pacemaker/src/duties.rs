@@ -15,6 +15,7 @@ pub(crate) mod proofs;
 pub(crate) mod rebalancing;
 pub(crate) mod repositories;
 pub(crate) mod runner;
+pub(crate) mod site_restarts;
 pub(crate) mod spreading;
 pub(crate) mod standbys;
 pub(crate) mod usage;

@@ -46,6 +46,7 @@ use crate::duties::proofs::ScheduledProofs;
 use crate::duties::rebalancing::RebalanceDuty;
 use crate::duties::repositories::{AbandonedPreviews, HeldPreviews, OutdatedPreviews, Repositories, RepositoryWatches};
 use crate::duties::runner::Duties;
+use crate::duties::site_restarts::SiteRestarts;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
 use crate::error::Error;
@@ -273,6 +274,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     start_data_duties(api, &mut duties);
     duties.start(outage_monitor);
     duties.start(SpreadDuty::new(proposer, &api.leader, &api.replica));
+    duties.start(SiteRestarts::new(proposer, &api.leader, &api.replica));
     duties.start(RebalanceDuty {
         proposer: proposer.clone(),
         leader: api.leader.clone(),

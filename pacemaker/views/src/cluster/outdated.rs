@@ -19,6 +19,8 @@ use pacemaker_core::toolchains::servers;
 
 use crate::toolchains::view::toolchain_views;
 
+pub use self::supervisors::due_site_restarts;
+
 /// The newer patch releases that nodes have found.
 #[derive(Debug)]
 pub struct NewerTools<'a>(BTreeMap<ToolInUse<'a>, &'a String>);

@@ -1,10 +1,16 @@
 //! The applications and managed servers that still run under the supervisor of an older `pm`.
 //!
-//! Processes outlive upgrades. Nothing restarts them for that, because a restart interrupts a database.
+//! Processes outlive upgrades. Only static and PHP sites are restarted for that, because their web server is the older
+//! `pm`, which may serve files that this one refuses. Restarting anything else could interrupt a database.
 
 use common::api::outdated::{Outdated, OutdatedKind};
+use common::application::InstanceTypeSpec;
+use common::application::written::WrittenData;
+use common::id::{ApplicationId, VersionNumber};
+use common::manifest::runtime::{PHP, STATIC};
 use common::protocol::Feature;
 use pacemaker_core::State;
+use pacemaker_core::applications::checks::check_idle;
 use pacemaker_core::lookups::managed_servers::restart_command;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::{Application, Version, VersionGoal};
@@ -27,6 +33,52 @@ pub(super) fn older_supervisors(state: &State, reports: &NodeReports) -> Vec<Out
         }
     }
     rows
+}
+
+/// The sites that the leader should restart now, each with its current release.
+pub fn due_site_restarts(state: &State, reports: &NodeReports) -> Vec<(ApplicationId, VersionNumber)> {
+    state
+        .applications()
+        .values()
+        .filter(|application| needs_site_restart(state, reports, application))
+        .filter_map(|application| Some((application.id, application.current?)))
+        .collect()
+}
+
+fn needs_site_restart(state: &State, reports: &NodeReports, application: &Application) -> bool {
+    let Some(version) = application.current_version() else {
+        return false;
+    };
+    let is_serving = application.stopped.is_none() && application.copy_of.is_none();
+    if !is_serving || application.running_canary().is_some() || check_idle(application).is_err() {
+        return false;
+    }
+
+    let has_older_server = state.instances_of(version).any(|instance| {
+        version.instance_type(&instance.instance_type).is_some_and(is_site) && is_older(state, reports, instance)
+    });
+    let may_have_database = version.types().any(|spec| spec.exclusive && !is_site(spec));
+    let is_replaceable = state.instances_of(version).all(|instance| has_no_data(reports, version, instance));
+
+    has_older_server && !may_have_database && is_replaceable
+}
+
+fn is_site(spec: &InstanceTypeSpec) -> bool {
+    [STATIC, PHP].contains(&spec.runtime.plugin.as_str())
+}
+
+/// True if an instance is known to have written no data outside of its kept paths, which a restart could drop.
+fn has_no_data(reports: &NodeReports, version: &Version, instance: &Instance) -> bool {
+    let is_static =
+        version.instance_type(&instance.instance_type).is_some_and(|spec| spec.runtime.plugin.as_str() == STATIC);
+    if is_static {
+        return true;
+    }
+
+    let Some(usage) = reports.usage_of(instance.id, instance.node) else {
+        return false;
+    };
+    usage.data_paths.as_ref().is_some_and(Vec::is_empty) && usage.written == WrittenData::default()
 }
 
 /// True if the instances of a release do not end by themselves, as those of a warm release do.
