@@ -25,6 +25,7 @@ use crate::peers::AssignedNetwork;
 use crate::protocol::ProtocolVersion;
 use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
+use crate::server_copies::CopyAccess;
 use crate::shared_directory::SharedDirectory;
 use crate::time::{Span, Timestamp};
 use crate::toolchain::{OpenTools, ToolSpec};
@@ -177,6 +178,8 @@ pub struct AssignedInstance {
     /// The directories of its services (`paasmaker.service.filesystem`), named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
+    /// What it sees of the copies of its managed server, if it is a one-off command that works on them.
+    pub copies: Option<CopyAccess>,
     /// The instance's directories on shared storage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,

@@ -60,6 +60,7 @@ pub mod rights;
 pub mod routing_table;
 pub mod rules;
 pub mod secret;
+pub mod server_copies;
 pub mod settings;
 pub mod shared_directory;
 pub mod size;

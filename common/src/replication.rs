@@ -33,6 +33,9 @@ pub const REVISION_SETTING: &str = "paasmaker.settings_revision";
 /// The setting with the reason why that revision was refused; empty if it was applied.
 pub const FAILURE_SETTING: &str = "paasmaker.settings_failure";
 
+/// Upgrade from format 7: the setting in which a supervisor shows that it can pause for an exchange of files.
+pub const CAN_PAUSE_SETTING: &str = "paasmaker.can_pause";
+
 /// The options that exempt the platform's own sessions from the time limits that users have given a server.
 pub const NO_TIME_LIMITS: &str = "-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0";
 
@@ -73,6 +76,8 @@ pub enum ServerDuty {
     Standby(Partner),
     /// The server deletes its data, which this primary has replaced.
     Retired(Partner),
+    /// It stops, because its primary is about to get other data.
+    Halted,
 }
 
 impl ServerDuty {

@@ -48,7 +48,7 @@ use futures_util::{StreamExt as _, stream};
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
-use pacemaker_views::services;
+use pacemaker_views::services::{self, AccountIdentity};
 use serde_json::{Map, Value};
 
 use crate::auth::sealing::Sealer;
@@ -60,6 +60,7 @@ use crate::services::servers::ManagedService;
 pub(crate) use self::beside::{SideDatabase, Swap, TEST_LOAD_NUMBER};
 pub(crate) use self::error::ServiceError;
 pub(crate) use self::mongodb::SHELL as MONGODB_SHELL;
+pub(crate) use self::postgres::copies::LiveServer;
 pub(crate) use self::postgres::wal::{LogState, WalReader};
 pub(crate) use self::providing::ServiceDuty;
 pub(crate) use self::servers::password;
@@ -94,7 +95,7 @@ type CheckResult = io::Result<String>;
 struct ServiceRequest {
     /// The application that has the service.
     owner: ApplicationId,
-    /// The ID from which its account is derived: `owner`, or the ID that the application had before an undelete.
+    /// The ID from which its account is derived, as in [`AccountIdentity`].
     account_owner: ApplicationId,
     /// The name of the application.
     name: ApplicationName,
@@ -406,13 +407,14 @@ fn request_for(
         Source::Serverless | Source::Borrowed(_) | Source::Gone => None,
     };
 
-    let passwords = services::passwords(application);
+    let AccountIdentity { name, owner, password } =
+        replica.read(|state| services::account_identity(state, application, &service.name));
     Ok(ServiceRequest {
         owner: application.id,
-        account_owner: application.account_owner(&service.name),
-        name: application.name.clone(),
+        account_owner: owner,
+        name,
         service: service.clone(),
-        password: passwords.get(&service.name).copied().unwrap_or_default(),
+        password,
         offer,
         is_managed,
         issued: Vec::new(),

@@ -30,8 +30,8 @@ use crate::crash_point::Crash;
 use crate::data::backups::cluster::ScheduledBackups;
 use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
-    Archiver, BackupSchedule, DataDrains, DatabaseChecks, Discards, FileStandbys, JobProgress, OldDataDeletions,
-    Recoveries, ReleaseBackups, Rescues, TestRestores, Upgrades,
+    Archiver, BackupSchedule, BaseFollowing, CopyGathering, DataDrains, DatabaseChecks, Discards, FileStandbys,
+    JobProgress, OldDataDeletions, Recoveries, ReleaseBackups, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
@@ -318,6 +318,8 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(Recoveries(backups.clone()));
     duties.start(ReleaseBackups(backups.clone()));
     duties.start(Discards(backups.clone()));
+    duties.start(CopyGathering(backups.clone()));
+    duties.start(BaseFollowing(backups.clone()));
     duties.start(DatabaseChecks(backups.clone()));
     duties.start(TestRestores(backups.clone()));
 

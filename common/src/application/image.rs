@@ -60,6 +60,8 @@ pub enum Capability {
     Toolchains,
     /// Preferring the machine's own tools while they are supported, as `pm dev` does.
     OwnTools,
+    /// Keeping the copies of a managed PostgreSQL as servers of their own.
+    ServerCopies,
 }
 
 impl Capability {
@@ -75,13 +77,14 @@ impl Capability {
             Self::AirGap => "air-gap",
             Self::Toolchains => "toolchains",
             Self::OwnTools => "own-tools",
+            Self::ServerCopies => "server-copies",
         }
     }
 
     /// The capability's requirements, to complete "a node needs …".
     pub const fn needs(self) -> &'static str {
         match self {
-            Self::Images | Self::Compose => "a newer `pm`",
+            Self::Images | Self::Compose | Self::ServerCopies => "a newer `pm`",
             Self::Network => {
                 "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission \
                  to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"

@@ -64,6 +64,7 @@ features! {
         NumberedRollbacks: "rollbacks that name their release",
         ChannelsLeaveWithUsers: "removing the channels of a removed user",
         BuildsWhilePublishing: "workers that keep running while published code is built",
+        ServerCopies: "copies of a PostgreSQL that are servers of their own",
         OnePlan: "one plan for all applications",
     ],
 }

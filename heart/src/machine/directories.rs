@@ -120,6 +120,21 @@ impl Directories {
         self.root.join("data")
     }
 
+    /// The bases of all managed servers. It may be a file system of its own, which then has their copies too.
+    pub(crate) fn all_copies(&self) -> PathBuf {
+        self.root.join("copies")
+    }
+
+    /// A managed server's part of [`Self::all_copies`].
+    pub(crate) fn copies(&self, server: ApplicationId) -> PathBuf {
+        self.all_copies().join(server.to_string())
+    }
+
+    /// The locks and sockets of a managed server's copies.
+    pub(crate) fn copy_sockets(&self, server: ApplicationId) -> PathBuf {
+        self.root.join("copy-sockets").join(server.to_string())
+    }
+
     /// The toolchain that builds Dockerfiles.
     pub(crate) fn builder(&self) -> PathBuf {
         self.root.join("builder")

@@ -54,6 +54,7 @@ pub(crate) fn capabilities(settings: &SandboxSettings, heart_directory: &Path) -
     let can_isolate = isolation != Isolation::None && supports_own_networks() && kernel::can_confine();
     [
         (Capability::Compose, true),
+        (Capability::ServerCopies, true),
         (Capability::Network, supports_own_networks()),
         (Capability::Isolation, can_isolate),
         (Capability::AirGap, can_isolate),

@@ -12,6 +12,7 @@ use common::assignment::{AssignedBuild, AssignedInstance, Subject};
 use common::id::{InstanceId, InstanceTypeName};
 use common::peers::AssignedNetwork;
 use common::secret::Secret;
+use common::server_copies::CopyAccess;
 use common::shared_directory::SharedDirectory;
 
 use super::shim::LogLimits;
@@ -124,6 +125,8 @@ pub(crate) struct AssignedProcess<'a> {
     pub(crate) env: &'a BTreeMap<String, String>,
     /// The directories of its services.
     pub(crate) directories: &'a [String],
+    /// What it sees of the copies of its managed server.
+    pub(crate) copies: Option<CopyAccess>,
     pub(crate) shared_directories: &'a [SharedDirectory],
     pub(crate) keep: Option<&'a AssignedKeep>,
     /// The limits in the manifest.
@@ -167,6 +170,7 @@ impl<'a> AssignedProcess<'a> {
             env: &assigned.env,
             directories: &assigned.directories,
             shared_directories: &assigned.shared_directories,
+            copies: assigned.copies,
             keep: assigned.keep.as_ref(),
             limits: assigned.limits,
             log_limits: assigned.logs.unwrap_or_default().into(),
@@ -194,6 +198,7 @@ impl<'a> AssignedProcess<'a> {
             env: &assigned.env,
             directories: &assigned.directories,
             shared_directories: &assigned.shared_directories,
+            copies: None,
             keep: assigned.keep.as_ref(),
             limits: one_off.map_or_else(Limits::default, |one_off| one_off.limits),
             log_limits: JOB_LOG_LIMITS,

@@ -8,17 +8,22 @@
 //! comes in a variable, and is passed on without appearing in arguments or files.
 //!
 //! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`. For its standby, read
-//! `supervisor`.
+//! `supervisor`, and for its copies, `copies`.
 
 mod abandoned;
 mod conversion;
+pub(crate) mod copies;
 mod dump;
 mod mariadb;
 mod missing;
+mod pause;
 mod postgres;
 mod redis;
 mod replay;
+mod side_server;
+mod space;
 mod supervisor;
+mod unpack;
 mod upgrade;
 
 use std::env;
@@ -30,6 +35,7 @@ use std::process::{Command, ExitCode, Stdio};
 
 use common::manifest::service::settings::{AssignedSettings, SETTINGS_VARIABLE};
 use common::secret::Secret;
+use common::server_copies::{EXIT_NEEDS_DUMP, EXIT_NO_SPACE};
 use host::remove_if_present;
 use rustix::fs::{FlockOperation, MemfdFlags, flock, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -47,6 +53,8 @@ pub(crate) use self::supervisor::settings::pass_on as pass_settings_on;
 pub(crate) const LOCAL: &str = "local";
 /// The variable with the administrator's password.
 const PASSWORD_VARIABLE: &str = "SERVER_PASSWORD";
+/// The file that a server and all its processes lock.
+const LOCK_FILE: &str = "lock";
 /// The name of the data directory, as in the core.
 const DATA: &str = "data";
 /// A server may cache data in this fraction of the machine's memory, within these bounds. It is small, because each
@@ -83,12 +91,15 @@ struct ServerSettings {
     memory: u64,
     /// The settings that users had chosen when this process started. They replace our defaults.
     assigned: AssignedSettings,
+    /// The lock of the data; none for a task.
+    lock: Option<File>,
 }
 
 /// Executes the server that the arguments name, or runs a task on its data.
 pub fn main() -> ExitCode {
     let words: Vec<String> = env::args_os().skip(2).map(|word| word.display().to_string()).collect();
     let (outcome, context) = match words.split_first().map(|(verb, rest)| (verb.as_str(), rest)) {
+        Some(("copy", arguments)) => (copies::run(arguments), ""),
         Some(("dump", arguments)) => (dump::run(arguments), ""),
         Some(("end-abandoned", [port])) => (abandoned::end(port), ""),
         Some(("replay", arguments)) => (replay::run(arguments), "could not replay the archive: "),
@@ -101,7 +112,11 @@ pub fn main() -> ExitCode {
     };
     // If stderr is closed, there is still the exit code.
     writeln!(io::stderr(), "{context}{error}").unwrap_or_default();
-    ExitCode::FAILURE
+    match error.kind() {
+        _ if host::is_full(&error) => EXIT_NO_SPACE.into(),
+        io::ErrorKind::Unsupported => EXIT_NEEDS_DUMP.into(),
+        _ => ExitCode::FAILURE,
+    }
 }
 
 fn start() -> io::Result<()> {
@@ -115,8 +130,8 @@ fn start() -> io::Result<()> {
     let port = variable("PORT")?.parse().map_err(io::Error::other)?;
     let settings = ServerSettings::from_environment(program.into(), port, is_local)?;
 
-    let _lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
-    (kind.run)(settings)
+    let lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
+    (kind.run)(ServerSettings { lock: Some(lock.try_clone()?), ..settings })
 }
 
 /// Replaces this process with a server.
@@ -128,7 +143,7 @@ fn execute(mut command: Command) -> io::Result<()> {
 
 /// Takes a lock that this process and all its descendants hold.
 fn lock(data: &Path, operation: FlockOperation) -> io::Result<File> {
-    let lock = File::create(data.join("lock"))?;
+    let lock = File::create(data.join(LOCK_FILE))?;
     flock(&lock, operation).map_err(|_| io::Error::other("another server or an upgrade still uses its data"))?;
     fcntl_setfd(&lock, FdFlags::empty())?;
     Ok(lock)
@@ -163,6 +178,7 @@ impl ServerSettings {
             password: Secret::new(variable(PASSWORD_VARIABLE)?),
             memory: (machine_memory() / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
             assigned,
+            lock: None,
         })
     }
 

@@ -75,6 +75,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         is_server: false,
         is_observed: false,
         refuses_debugger: false,
+        copies: None,
         exclusive: false,
         home: None,
         logs: None,

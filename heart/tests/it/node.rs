@@ -339,6 +339,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         is_server: false,
         is_observed: false,
         refuses_debugger: false,
+        copies: None,
         exclusive: false,
         home: None,
         logs: None,

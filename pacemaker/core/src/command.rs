@@ -84,6 +84,7 @@ commands! {
     data::moves { MoveFiles }
     data::restores::broken_servers { EmptyServer }
     data::restores::dropped { RecordDropped }
+    data::restores::exchange { StepExchange }
     data::restores::side_copies { CopyBackup }
     data::restores::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
     data::restores::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }

@@ -12,9 +12,11 @@ pub(super) mod recovery;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::time::Timestamp;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use pacemaker_core::State;
 use pacemaker_core::data::archives::plans::{ArchiveGoal, archive_goal};
 use pacemaker_core::data::archives::{self, ArchiveEvent};
@@ -28,7 +30,7 @@ use tokio::time::Instant;
 
 use self::chain::{ServiceKey, archive_command, head_at};
 use super::BackupRunner;
-use super::gzip::compress;
+use super::gzip::compress_in_parallel;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
@@ -81,13 +83,17 @@ impl Duty for Archiver {
         archived_services(state).into_iter().map(|key| (key.clone(), task(key))).collect()
     }
 
-    /// Runs a round, and waits for the next. Both end when the server changes: the old server may never answer again.
+    /// Runs a round, and waits for the next. Both end when the server or its data changes: the old server may never
+    /// answer again, and new data needs a new chain at once.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
         let replica = &self.runner.context.replica;
         let (application, service) = task.key.clone();
-        let server_node = |state: &State| moves::node_of_data(state, application, &service).map(|(node, _)| node);
-        let initial_node = replica.read(server_node);
-        let has_moved = |state: &State| (server_node(state) != initial_node).then_some(());
+        let identity = |state: &State| {
+            let node = moves::node_of_data(state, application, &service).map(|(node, _)| node);
+            (node, copies::backups_of(state, application, &service).and_then(|backups| backups.replaced_at))
+        };
+        let initial_identity = replica.read(identity);
+        let has_changed = |state: &State| (identity(state) != initial_identity).then_some(());
 
         let round = async {
             let AttemptOutcome::RetryAfter(delay) = self.reconcile(task).await else {
@@ -99,7 +105,7 @@ impl Duty for Archiver {
 
         tokio::select! {
             outcome = round => outcome,
-            () = replica.wait_for(has_moved) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+            () = replica.wait_for(has_changed) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
         }
     }
 }
@@ -214,7 +220,13 @@ impl Archiver {
         let runner = &self.runner;
         runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
-        let mut base = runner.store_file(key, compress(bytes), Timestamp(0)).await?;
+        let size = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&size);
+        let bytes = bytes.inspect_ok(move |part| {
+            counter.fetch_add(part.len() as u64, Ordering::Relaxed);
+        });
+        let mut base = runner.store_file(key, compress_in_parallel(bytes.boxed()), Timestamp(0)).await?;
+        base.restored_size = Some(size.load(Ordering::Relaxed));
 
         let ended = async {
             let end = end.await.map_err(io::Error::other)?;

@@ -15,7 +15,9 @@ use pacemaker_core::command::OrderRecovery;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::archives::plans::postgres_server;
+use pacemaker_views::data::server_copies::origin_of;
 use pacemaker_views::instances::one_off::ClientPurpose;
 
 use super::gzip::peek_dump;
@@ -62,9 +64,7 @@ impl BackupRunner {
         let due = attempt.due;
         let server = self.context.read(|state| postgres_server(state, due.application, &due.service));
         if let Some(server) = server {
-            let address = transfer.address()?;
-            let port = address.port.to_string();
-            return self.server_command(server, &["dump", &address.hostname, &port, &address.name]).await;
+            return self.start_dump(server, transfer, &transfer.address()?.name).await;
         }
 
         // On an offered server, its administrator may have locked the account on purpose.
@@ -80,6 +80,37 @@ impl BackupRunner {
         self.client(attempt, &task, stream::empty()).await
     }
 
+    async fn start_dump(&self, server: ApplicationId, transfer: &Transfer, database: &str) -> io::Result<RunningTask> {
+        let address = transfer.address()?;
+        self.server_command(server, &["dump", &address.hostname, &address.port.to_string(), database]).await
+    }
+
+    /// A backup of one database of a managed PostgreSQL.
+    pub(super) async fn dump_database(
+        &self,
+        server: ApplicationId,
+        transfer: &Transfer,
+        name: &str,
+    ) -> io::Result<Content> {
+        Ok(output(self.start_dump(server, transfer, name).await?, |_| ()))
+    }
+
+    /// The source of an order as a dump. An archive is replayed for it, and a running server is dumped.
+    pub(super) async fn open_dump(&self, attempt: &Attempt<'_>, source: &Backup) -> io::Result<Content> {
+        let origin = self.context.read(|state| origin_of(state, attempt.due, source));
+        let Some(ServiceReference { application, service }) = origin else {
+            return self.read(source).await;
+        };
+        if !matches!(source.place, BackupLocation::ServerOf(_)) {
+            return self.replay(&OrderRecovery { application, service, to: source.at }, attempt.tried.len()).await;
+        }
+
+        let server = self.context.read(|state| postgres_server(state, application, &service));
+        let server = server.ok_or_else(|| io::Error::other("the server that has the data was deleted"))?;
+        let transfer = Transfer::new(application, &service, &self.context)?;
+        self.dump_database(server, &transfer, &transfer.address()?.name).await
+    }
+
     /// The server whose volume has the data of an order, if it runs from an image.
     pub(super) fn image_server(&self, due: &DueOrder) -> Option<ApplicationId> {
         self.context.read(|state| Some(service_kinds::image_server(state, due.application, &due.service)?.id))
@@ -88,7 +119,12 @@ impl BackupRunner {
     /// Runs a task of the client, and returns the last part of its output.
     pub(super) async fn run_task(&self, attempt: Attempt<'_>, args: &[&str], input: Content) -> io::Result<Vec<u8>> {
         let due = attempt.due;
-        let outcome = self.client(attempt, args, input).await?.finish_with_tail(RESTORE_REPORT_MAX_BYTES).await;
+        self.finish_client(due, self.client(attempt, args, input).await?).await
+    }
+
+    /// Waits for a client, adds its notices to the log of an order, and returns the last part of its output.
+    pub(super) async fn finish_client(&self, due: &DueOrder, client: RunningTask) -> io::Result<Vec<u8>> {
+        let outcome = client.finish_with_tail(RESTORE_REPORT_MAX_BYTES).await;
 
         if let Ok(IncompleteRestore { summary, details }) = serde_json::from_slice(&outcome.output) {
             self.log(due, &details).await;
@@ -116,7 +152,7 @@ impl BackupRunner {
         self.feed(attempt, args, self.read(backup).await?).await
     }
 
-    /// Opens a backup or the archive, and creates a database for it next to the live database. None if the data of this
+    /// Opens the source of an order, and creates a database for it inside the live server. None if the data of this
     /// order is already live.
     pub(super) async fn prepare_database(
         &self,
@@ -124,20 +160,8 @@ impl BackupRunner {
         transfer: &Transfer,
         backup: &Backup,
     ) -> io::Result<Option<(String, Content)>> {
-        let due = attempt.due;
-        let bytes = if backup.place == BackupLocation::Archive {
-            // The copy of a rehearsal gets its data from the archive of its original.
-            let original = self.context.read(|state| state.applications().get(&due.application)?.copy_of);
-            let application = original.unwrap_or(due.application);
-            let recovery = OrderRecovery { application, service: due.service.clone(), to: backup.at };
-            let failures = attempt.tried.len();
-            self.replay(&recovery, failures).await?
-        } else {
-            self.read(backup).await?
-        };
-
-        let (head, bytes) = peek_dump(bytes).await;
-        let database = transfer.prepare(due.order.order, &head).await?;
+        let (head, bytes) = peek_dump(self.open_dump(attempt, backup).await?).await;
+        let database = transfer.prepare(attempt.due.order.order, &head).await?;
         Ok(database.map(|database| (database, bytes)))
     }
 

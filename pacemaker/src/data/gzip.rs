@@ -2,6 +2,7 @@
 //! the size modulo 4 GB.
 
 use std::io::{self, Read as _, Write as _};
+use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -17,7 +18,9 @@ use crate::services::Content;
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The compressed size of the part of a dump that names its extensions. They follow one line for each of its objects.
 const HEAD_COMPRESSED_BYTES: usize = 1 << 20;
-/// The size of that part as text.
+/// The data in one member of a stream that is compressed in parallel: far more than gzip can refer back to.
+const MEMBER_BYTES: usize = 1 << 20;
+/// The size of the head of a dump as text.
 const HEAD_TEXT_BYTES: u64 = 8 << 20;
 
 /// The beginning of a compressed dump, up to its first rows, and the whole stream again. Errors are left for the reader
@@ -44,7 +47,39 @@ pub(super) async fn peek_dump(content: Content) -> (String, Content) {
 
 /// Compresses a stream.
 pub(crate) fn compress(content: Content) -> Content {
-    let encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encode(content, Compression::fast())
+}
+
+/// Gives a stream the format and the checksum of gzip, for a reader that is close by.
+pub(super) fn wrap_uncompressed(content: Content) -> Content {
+    encode(content, Compression::none())
+}
+
+/// Compresses a stream on all cores, as a series of gzip members. Its [`Trailer`] says nothing about its size.
+pub(super) fn compress_in_parallel(content: Content) -> Content {
+    let blocks = stream::try_unfold(content.fuse(), |mut content| async move {
+        let mut block = Vec::new();
+        while block.len() < MEMBER_BYTES
+            && let Some(chunk) = content.try_next().await?
+        {
+            block.extend_from_slice(&chunk);
+        }
+        io::Result::Ok((!block.is_empty()).then_some((block, content)))
+    });
+
+    let members = blocks.map_ok(|block| {
+        host::blocking(move || {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            encoder.write_all(&block)?;
+            encoder.finish().map(Bytes::from)
+        })
+    });
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    members.try_buffered(cores).boxed()
+}
+
+fn encode(content: Content, level: Compression) -> Content {
+    let encoder = GzEncoder::new(Vec::new(), level);
     let compressed = stream::try_unfold(Some((content, encoder)), |state| async move {
         let Some((mut content, mut encoder)) = state else {
             return Ok(None);

@@ -6,8 +6,9 @@
 //! A copy stops after the first step, and so does a restore that is incomplete. A test (`test_restore`) deletes what it
 //! has loaded.
 //!
-//! Each step can be repeated, so that the next leader can take over. Databases are swapped by their provider
-//! (`services::Transfer`), directories by the client inside the application.
+//! Each step can be repeated, so that the next leader can take over. A managed PostgreSQL gets a server of its own
+//! (`server_copies`). Other databases are swapped by their provider (`services::Transfer`), and directories by the client
+//! inside the application.
 
 use std::io;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use common::api::backups::BackupReason;
 use common::assignment::{DISK_RESERVE_BYTES, Load, PackageReference};
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
+use common::server_copies::{CopyPurpose, FileSwap};
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
@@ -28,6 +30,7 @@ use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::managed_servers::settings;
 
 use super::gzip::compress;
+use super::server_copies::WantedCopy;
 use super::{Attempt, BackupRunner, StoredObject};
 use crate::services::{ImportTarget, ServiceError, SideDatabase, Swap, Transfer, read_only};
 
@@ -36,6 +39,11 @@ const LIFT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Restored keys may exceed a memory limit by one part in this many. The keys of a full cache take a slightly different
 /// amount of memory each time that they are loaded.
 const MEMORY_TOLERANCE_PART: u64 = 10;
+
+/// The disk space that a load into a live server leaves free: more than a server needs to keep accepting writes.
+const LOAD_RESERVE_BYTES: u64 = 64 << 20;
+/// The time between two looks at the reports of a node during a load.
+const DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The resource that a restore needs on a machine.
 #[derive(Clone, Copy)]
@@ -65,8 +73,8 @@ impl BackupRunner {
                 }
             }
             if matches!(due.order.kind, OrderKind::Copy { .. }) {
-                self.load(attempt, &transfer, backup).await?;
-                let size = backup.restored_size.unwrap_or(backup.content.size);
+                let size = self.load(attempt, &transfer, backup).await?;
+                let size = size.or(backup.restored_size).unwrap_or(backup.content.size);
                 return Ok(Some(replaced_object(size, due.order.order, false)));
             }
             if transfer.is_directory() {
@@ -77,9 +85,17 @@ impl BackupRunner {
         let Some(swap) = self.prepare_swap(attempt, &transfer).await? else {
             return Ok(None);
         };
-        let Swap { keep, is_part, .. } = swap;
-        self.switch(due).await?;
-        let size = transfer.swap(swap).await?;
+        let Swap { from, keep, is_part } = swap;
+        let exchanged = match self.copy_host(due) {
+            Some(host) => Box::pin(self.swap_copy(due, host, FileSwap { from, keep })).await?,
+            None => None,
+        };
+        let size = if exchanged.is_some() {
+            exchanged
+        } else {
+            self.switch(due).await?;
+            transfer.swap(swap).await?
+        };
 
         let (application, service) = transfer.origin();
         if let Err(error) = read_only::update(&self.context, &ServiceReference { application, service }).await {
@@ -127,7 +143,11 @@ impl BackupRunner {
                 Swap { from: SideDatabase::Loaded(order), keep: order, is_part: false }
             }
             BackupLocation::Beside { order, is_part } => Swap { from: SideDatabase::Kept(order), keep, is_part },
-            BackupLocation::Pacemakers | BackupLocation::Bucket { .. } | BackupLocation::Archive => {
+            BackupLocation::Pacemakers
+            | BackupLocation::Bucket { .. }
+            | BackupLocation::Archive
+            | BackupLocation::ArchiveOf(_)
+            | BackupLocation::ServerOf(_) => {
                 self.load(attempt, transfer, backup).await?;
                 Swap { from: SideDatabase::Loaded(keep), keep, is_part: false }
             }
@@ -135,9 +155,30 @@ impl BackupRunner {
         Ok(Some(swap))
     }
 
-    /// Loads a backup next to the live data, unless an earlier attempt has done so.
-    pub(super) async fn load(&self, attempt: Attempt<'_>, transfer: &Transfer, backup: &Backup) -> io::Result<()> {
-        let number = attempt.due.order.order;
+    /// Loads a backup next to the live data, unless an earlier attempt has done so. Returns its size if that is known.
+    pub(super) async fn load(
+        &self,
+        attempt: Attempt<'_>,
+        transfer: &Transfer,
+        backup: &Backup,
+    ) -> io::Result<Option<u64>> {
+        let due = attempt.due;
+        let Some(host) = self.copy_host(due) else {
+            return Box::pin(self.load_in_place(attempt, transfer, backup)).await.map(|()| None);
+        };
+        if self.is_loaded(due) {
+            return Ok(None);
+        }
+
+        let purpose = if due.order.replaces_data() { CopyPurpose::Swap } else { CopyPurpose::Inspection };
+        let wanted = WantedCopy { host, source: backup, purpose, is_schema_only: false };
+        Ok(Some(Box::pin(self.make_copy(&attempt, wanted)).await?.bytes))
+    }
+
+    /// Loads a backup into the live server, or next to the live directory.
+    async fn load_in_place(&self, attempt: Attempt<'_>, transfer: &Transfer, backup: &Backup) -> io::Result<()> {
+        let due = attempt.due;
+        let number = due.order.order;
 
         if !transfer.has_client() {
             self.check_capacity(&attempt, backup, RestoreResource::Memory).await?;
@@ -147,16 +188,16 @@ impl BackupRunner {
                 _ => ImportTarget::Loaded(number),
             };
             transfer.import(bytes, target).await?;
-            return self.check_memory_limit(attempt.due, transfer).await;
+            return self.check_memory_limit(due, transfer).await;
         }
 
         if transfer.is_directory() {
             self.check_capacity(&attempt, backup, RestoreResource::Disk).await?;
             let args = ["load", "--keep", &number.to_string()];
-            return self.feed_backup(attempt, &args, backup).await.map(|_| ());
+            return self.watching_disk(due, self.feed_backup(attempt, &args, backup)).await.map(|_| ());
         }
 
-        if self.is_loaded(attempt.due) {
+        if self.is_loaded(due) {
             return Ok(());
         }
         let Some((database, bytes)) = self.prepare_database(&attempt, transfer, backup).await? else {
@@ -164,7 +205,38 @@ impl BackupRunner {
         };
 
         self.check_capacity(&attempt, backup, RestoreResource::Disk).await?;
-        self.feed(attempt, &["restore", "--database", &database], bytes).await.map(|_| ())
+        self.watching_disk(due, self.feed(attempt, &["restore", "--database", &database], bytes)).await.map(|_| ())
+    }
+
+    /// Ends a load before the disk of the live data is full, as far as the reports of its node show that in time.
+    pub(super) async fn watching_disk<T>(
+        &self,
+        due: &DueOrder,
+        load: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let shortage = async {
+            let mut previous = None;
+            loop {
+                if let Some((Load { disk_available: free, .. }, name)) =
+                    self.machine_of(due.application, &due.service).await
+                {
+                    // The next report may show the same growth again, and a load takes a moment to end.
+                    let growth = previous.replace(free).map_or(0, |previous: u64| previous.saturating_sub(free));
+                    if growth > 0 && free < growth.saturating_mul(2).saturating_add(LOAD_RESERVE_BYTES) {
+                        return format!(
+                            "the load was stopped, because {name} only has {} of disk space left",
+                            ByteSize(free)
+                        );
+                    }
+                }
+                host::delay(DISK_POLL_INTERVAL).await;
+            }
+        };
+
+        tokio::select! {
+            loaded = Box::pin(load) => loaded,
+            reason = shortage => Err(ServiceError::NoSpace(reason).into()),
+        }
     }
 
     /// Resolves when the duty for settings has lifted the memory limit of a Redis, which it does for every restore.
@@ -217,7 +289,8 @@ impl BackupRunner {
 
         if backup.is_stored() && !self.is_loaded(due) {
             self.check_capacity(&Attempt { due, tried }, backup, RestoreResource::Disk).await?;
-            self.feed_backup(Attempt { due, tried }, &["load", "--keep", &loaded_argument], backup).await?;
+            let args = ["load", "--keep", &loaded_argument];
+            self.watching_disk(due, self.feed_backup(Attempt { due, tried }, &args, backup)).await?;
         }
 
         self.switch(due).await?;
@@ -226,7 +299,7 @@ impl BackupRunner {
     }
 
     /// True if an earlier attempt has loaded all data.
-    fn is_loaded(&self, due: &DueOrder) -> bool {
+    pub(super) fn is_loaded(&self, due: &DueOrder) -> bool {
         self.context.read(|state| {
             jobs::pending_order(state, due.application, &due.service, due.order.order)
                 .is_some_and(|order| order.stage.is_some())
@@ -290,6 +363,21 @@ impl BackupRunner {
         self.propose_or_log(Command::RecordIncompleteRestore(command)).await;
     }
 
+    /// Deletes databases next to the live one. Copies that are servers go first, which works without the live server.
+    pub(super) async fn discard(&self, due: &DueOrder, databases: &[SideDatabase]) -> io::Result<()> {
+        if let Some(host) = self.copy_host(due) {
+            for copy in databases {
+                self.discard_copy(host, *copy).await?;
+            }
+        }
+
+        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
+        for database in databases {
+            transfer.discard(*database).await?;
+        }
+        Ok(())
+    }
+
     /// Deletes what a failed restore or import has loaded. For directories, `Discards` does that.
     pub(super) async fn clean_up(&self, due: &DueOrder) {
         if !due.order.loads_backup() && !due.order.replaces_data() {
@@ -297,9 +385,8 @@ impl BackupRunner {
         }
 
         let deletion = async {
-            let transfer = Transfer::new(due.application, &due.service, &self.context)?;
             for number in [due.order.order].into_iter().chain(due.order.import()) {
-                transfer.discard(SideDatabase::Loaded(number)).await?;
+                self.discard(due, &[SideDatabase::Loaded(number)]).await?;
             }
             Ok::<(), io::Error>(())
         };

@@ -1,5 +1,6 @@
 //! Makes an order wait for its machine, its turn and its switch, and writes the reason for each wait to the job's log.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +10,11 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::data::jobs::{self, DueOrder};
 use pacemaker_core::records::backups::orders::OrderStage;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_raft::Replica;
+use pacemaker_views::data::server_copies::CopyHost;
 use pacemaker_views::data::{backups, moves, obstacles};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::BackupRunner;
@@ -34,11 +38,21 @@ pub(crate) struct BackupPermits {
     pub(super) restores: Semaphore,
     /// The permits for the rounds of standbys. Most rounds find little to copy.
     pub(super) rounds: Semaphore,
+    /// The permit to move copies between the servers of a pair.
+    pub(super) gathering: Semaphore,
+    /// The bases that follow their archives. The next leader finds them again, with a copy or the nightly test.
+    pub(super) bases: Mutex<BTreeSet<(ServiceReference, CopyHost)>>,
 }
 
 impl Default for BackupPermits {
     fn default() -> Self {
-        Self { backups: Semaphore::new(2), restores: Semaphore::new(4), rounds: Semaphore::new(8) }
+        Self {
+            backups: Semaphore::new(2),
+            restores: Semaphore::new(4),
+            rounds: Semaphore::new(8),
+            gathering: Semaphore::new(1),
+            bases: Mutex::default(),
+        }
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! It talks to their supervisors directly, so it works while agents are dead. The decisions are in `pacemaker_views`.
 
-mod switchover;
-
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,10 +25,10 @@ use pacemaker_views::network::tunnels;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use self::switchover::{SwitchoverWait, current_assignments};
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::context::ClusterContext;
 use crate::data::BackupRunner;
+use crate::data::held_clients::{HeldClients, current_assignments};
 use crate::services::password;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
@@ -39,6 +37,8 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 const ROUND_DELAY: Duration = Duration::from_millis(250);
 /// The pause between two rounds soon after a decision, because clients may be waiting.
 const SHORT_DELAY: Duration = Duration::from_millis(30);
+/// The longest wait for transactions before a switchover. New connections wait meanwhile, and their visitors too.
+const TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(3);
 /// For how long after a decision the rounds use [`SHORT_DELAY`].
 const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 
@@ -215,12 +215,16 @@ impl Standbys {
         };
 
         let task = watch.switchover.get_or_insert_with(|| {
-            let wait = SwitchoverWait {
-                leader: self.backups.leader.clone(),
-                assignments: replica.read(current_assignments),
-                primary: administrator_at(*address, password),
+            let clients =
+                HeldClients { leader: self.backups.leader.clone(), assignments: replica.read(current_assignments) };
+            let primary = administrator_at(*address, password);
+            let connect = async move {
+                let (client, connection) = primary.connect(tokio_postgres::NoTls).await?;
+                // The connection's result is not needed, because queries report its errors.
+                host::spawn(connection);
+                Ok(client)
             };
-            host::spawn(wait.run())
+            host::spawn(clients.wait(connect, TRANSACTIONS_TIMEOUT))
         });
         !task.is_finished()
     }

@@ -11,7 +11,7 @@ use common::api::runs::{HeartRun, RUN, RunRequest, SESSION, START, StartRun};
 use common::api::{JobStarted, NoQuery};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames};
-use common::id::{ApplicationId, InstanceId, NodeId};
+use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::launch::quoted;
 use common::manifest::service::database;
 use common::secret::Secret;
@@ -21,12 +21,14 @@ use http::header::AUTHORIZATION;
 use pacemaker_core::command::{self, AbortJob, Command};
 use pacemaker_core::lookups::service_kinds;
 use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_views::instances::one_off::ClientPurpose;
 use pacemaker_views::managed_servers::images;
 use serde::de::DeserializeOwned;
 
 use crate::auth::random::random_key;
+use crate::data::CopyClient;
 use crate::http::authentication::{AcceptedSchemes, Caller, secret_of};
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw_route, typed_route};
@@ -84,6 +86,15 @@ async fn run(
         run_request.instance = Some(instance);
         run_request.command = MONGODB_SHELL.map(str::to_owned).to_vec();
     }
+    // The shell of a copy runs next to it, because a copy has no port.
+    let copy = if run_request.read_only.is_none() { open_copy(&api, application, &run_request).await? } else { None };
+    let is_delegated = copy.is_some();
+    if let Some(CopyClient { instance, arguments }) = copy {
+        record.node = instance.node;
+        assigned = instance.assigned;
+        run_request.instance = None;
+        run_request.command = arguments;
+    }
     let node = record.node;
 
     let command = Command::StartRun(record);
@@ -98,7 +109,7 @@ async fn run(
         keeps_output: run_request.keeps_output,
         beside: run_request.instance,
         job: Some(job),
-        is_delegated: false,
+        is_delegated,
     };
     let first_chunks = [start_frame(&heart_run)?.into(), Bytes::from(rest)];
     let input = reqwest::Body::wrap_stream(stream::iter(first_chunks.map(Ok)).chain(chunks));
@@ -233,6 +244,20 @@ fn shell_instance(
         images::shell_instance(state, application, &service.name).transpose()
     });
     Ok(server_instance.transpose()?)
+}
+
+/// Starts a copy of a managed PostgreSQL, if a request opens its shell.
+async fn open_copy(api: &Api, application: ApplicationId, run_request: &RunRequest) -> ApiResult<Option<CopyClient>> {
+    let words: Vec<&str> = run_request.command.iter().map(String::as_str).collect();
+    let [_, "service", "client", "shell", name, "--with", number] = words.as_slice() else {
+        return Ok(None);
+    };
+    let (Ok(service), Ok(number)) = (ServiceName::parse(name), number.parse()) else {
+        return Ok(None);
+    };
+
+    let opened = Box::pin(api.backups().open_copy(&ServiceReference { application, service }, number)).await;
+    opened.map_err(|error| Failure::conflict("run_failed", "Could not start the copy.", format!("{error}.")))
 }
 
 fn has_images(api: &Api, application: ApplicationId) -> bool {

@@ -12,6 +12,7 @@ use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, ServiceNam
 use common::node::NodeState;
 use common::public_url::RouterPorts;
 use common::secret::Secret;
+use common::server_copies::CopyAccess;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use host::error_chain;
@@ -21,7 +22,10 @@ use pacemaker_client::{Connections, Waker};
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_raft::Replica;
-use pacemaker_views::instances::one_off::{ClientPurpose, one_off, one_off_client, one_off_next_to, one_off_reader};
+use pacemaker_views::data::server_copies::CopyHost;
+use pacemaker_views::instances::one_off::{
+    ClientPurpose, one_off, one_off_client, one_off_for_copies, one_off_next_to, one_off_reader,
+};
 use pacemaker_views::routes::addresses;
 use tokio::time::timeout;
 
@@ -118,6 +122,15 @@ impl OneOffs {
         service: &ServiceName,
     ) -> Result<PreparedInstance, OneOffError> {
         self.complete(|state, id| one_off_reader(state, application, service, id))
+    }
+
+    /// Prepares an instance of a managed PostgreSQL for work on its copies.
+    pub(crate) fn prepare_for_copies(
+        &self,
+        host: CopyHost,
+        access: CopyAccess,
+    ) -> Result<PreparedInstance, OneOffError> {
+        self.complete(|state, id| one_off_for_copies(state, host, access, id))
     }
 
     /// Copies a running instance, with the number of a command instead of its own, and returns its node.

@@ -196,13 +196,22 @@ impl OneOffs {
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<RunningTask, OneOffError> {
-        let PreparedInstance { node, mut assigned } = self
+        let instance = self
             .prepare_client(client.application, client.purpose, tried)
             // All nodes have been tried, and may have recovered.
             .or_else(|_| self.prepare_client(client.application, client.purpose, &[]))?;
-        tried.push(node);
-        assigned.startup.clear();
+        tried.push(instance.node);
+        self.run_prepared(instance, arguments, input).await
+    }
 
+    /// Runs `pm` in an instance, but without its package. The command is stopped if its input fails.
+    pub(crate) async fn run_prepared(
+        &self,
+        PreparedInstance { node, mut assigned }: PreparedInstance,
+        arguments: Vec<String>,
+        input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<RunningTask, OneOffError> {
+        assigned.startup.clear();
         let begin = start_frame(&delegated_run(assigned, arguments))?;
         let cancel = CancellationToken::new();
         let cancel_guard = cancel.clone().drop_guard();

@@ -1,4 +1,4 @@
-//! Databases next to the live one: they are being loaded, or a restore or an import has replaced them.
+//! Databases next to the live one, in the same server: they are being loaded, or a restore or an import has replaced them.
 //!
 //! ```text
 //! shop_db_5_a1b2            live
@@ -10,6 +10,7 @@
 //! 1970.
 
 use common::manifest::service::staging_database;
+pub(crate) use common::server_copies::SideDatabase;
 
 use super::account::Account;
 
@@ -20,15 +21,6 @@ const ABANDONED_AFTER: u64 = 10 * 24 * 60 * 60 * 1_000;
 /// The number under which tests of backups load their data. It is always the same, so that a test deletes what an
 /// interrupted test has left. No order has this number.
 pub(crate) const TEST_LOAD_NUMBER: u64 = 0;
-
-/// Data next to the live data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SideDatabase {
-    /// Loaded under this number, at least in part.
-    Loaded(u64),
-    /// Live until this order.
-    Kept(u64),
-}
 
 /// The data that becomes live, and what happens to the data that it replaces.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +42,7 @@ impl Account {
     }
 
     /// Reads the name of a database next to the live one. The names of other applications may begin in the same way.
-    fn data_of(&self, database: &str) -> Option<SideDatabase> {
+    pub(super) fn data_of(&self, database: &str) -> Option<SideDatabase> {
         let rest = database.strip_prefix(&self.name)?;
         let number = |rest: &str| rest.parse().ok();
         match rest.strip_prefix("_new_") {

@@ -2,7 +2,8 @@
 
 mod activity;
 mod beside;
-mod extensions;
+pub(super) mod copies;
+pub(super) mod extensions;
 mod read_only;
 mod role_settings;
 mod sessions;

@@ -363,12 +363,13 @@ impl ServiceDuty {
             };
 
             let has_secrets = offer.as_ref().is_some_and(|offer| offer.storage.is_none());
+            let account = managed.account(work);
             let request = ServiceRequest {
                 owner: work.application,
-                account_owner: managed.account_owner(),
-                name: work.name.clone(),
+                account_owner: account.owner,
+                name: account.name,
                 service: service.clone(),
-                password: work.rotations.get(&service.name).copied().unwrap_or_default(),
+                password: account.password,
                 offer,
                 is_managed,
                 issued: replica.read(|state| all_credentials(state, work.application, service)),

@@ -16,6 +16,7 @@ use pacemaker_core::lookups::managed_servers::{self, ServerState};
 use pacemaker_core::records::services::Offer;
 use pacemaker_raft::Replica;
 use pacemaker_views::managed_servers::settings;
+use pacemaker_views::services::{AccountIdentity, ServiceWork, account_identity, original_account};
 use pacemaker_views::toolchains::servers::tool_for_server;
 
 use super::term_proposer::TermProposer;
@@ -129,11 +130,20 @@ impl ManagedService<'_> {
         propose(proposer, command).await
     }
 
-    /// The ID from which the account of the service is derived.
-    pub(super) fn account_owner(&self) -> ApplicationId {
+    /// What the account of the service is derived from. Its own password is the one that the work was planned with.
+    pub(super) fn account(&self, work: &ServiceWork) -> AccountIdentity {
+        let name = &self.service.name;
+        self.replica.read(|state| original_account(state, self.owner, name)).unwrap_or_else(|| AccountIdentity {
+            name: work.name.clone(),
+            owner: self.account_owner(),
+            password: work.rotations.get(name).copied().unwrap_or_default(),
+        })
+    }
+
+    fn account_owner(&self) -> ApplicationId {
         self.replica.read(|state| {
             let application = state.applications().get(&self.owner);
-            application.map_or(self.owner, |application| application.account_owner(&self.service.name))
+            application.map_or(self.owner, |application| account_identity(state, application, &self.service.name).owner)
         })
     }
 

@@ -21,7 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
-use super::{Provider, ServiceError, ServiceRequest, WalReader, provider, request_for, with_timeout};
+use super::{
+    LiveServer, Provider, ServiceError, ServiceRequest, WalReader, postgres, provider, request_for, with_timeout,
+};
 use crate::context::ClusterContext;
 
 /// The buffer between a thread and the reader of its output.
@@ -161,6 +163,16 @@ impl Transfer {
     /// Connects to a managed PostgreSQL server to read its files.
     pub(crate) async fn wal_reader(&self) -> io::Result<WalReader> {
         WalReader::open(&self.request).await
+    }
+
+    /// Connects to a managed PostgreSQL server to work on its copies.
+    pub(crate) async fn live_server(&self) -> io::Result<LiveServer> {
+        LiveServer::open(&self.request).await
+    }
+
+    /// Creates the extensions of the manifest that a PostgreSQL database lacks.
+    pub(crate) async fn create_extensions(&self) -> io::Result<()> {
+        with_timeout(postgres::extensions::create(&self.request, &self.address()?.name)).await
     }
 
     /// Reads the live data.

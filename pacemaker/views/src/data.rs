@@ -10,6 +10,7 @@ pub mod moves;
 pub mod obstacles;
 pub mod restores;
 pub mod risks;
+pub mod server_copies;
 pub mod standbys;
 pub mod upgrades;
 

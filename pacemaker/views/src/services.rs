@@ -48,6 +48,37 @@ pub enum ServiceGoal {
     Absent,
 }
 
+/// What the name and the password of a service's account are derived from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountIdentity {
+    /// The name of an application.
+    pub name: ApplicationName,
+    /// The ID of that application, or the ID that it had before an undelete.
+    pub owner: ApplicationId,
+    /// The number of the valid password.
+    pub password: u32,
+}
+
+/// The account of an application's service.
+pub fn account_identity(state: &State, application: &Application, service: &ServiceName) -> AccountIdentity {
+    original_account(state, application.id, service).unwrap_or_else(|| own_account(application, service))
+}
+
+/// The account of the original, if this is the copy of a rehearsal with a server of its own. Its kept files may have
+/// the password, and it has no way to production's server.
+pub fn original_account(state: &State, id: ApplicationId, service: &ServiceName) -> Option<AccountIdentity> {
+    let original = state.applications().get(&state.applications().get(&id)?.copy_of?)?;
+    state.server_of(id, service).map(|_| own_account(original, service))
+}
+
+fn own_account(application: &Application, service: &ServiceName) -> AccountIdentity {
+    AccountIdentity {
+        name: application.name.clone(),
+        owner: application.account_owner(service),
+        password: passwords(application).get(service).copied().unwrap_or_default(),
+    }
+}
+
 /// True while a job waits for services.
 pub fn waits_for_services(state: &State, job: JobId) -> bool {
     state.job_records().get(&job).is_some_and(|record| record.step() == Some(StepName::Services))

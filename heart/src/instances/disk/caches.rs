@@ -10,6 +10,7 @@ use super::DiskGuard;
 use crate::builds::cache::Cache;
 use crate::builds::cache::budget::{self, CacheSizes};
 use crate::instances::execute::needed_packages;
+use crate::instances::server_copies::trim_bases;
 use crate::machine::disk_usage::disk_fill;
 use crate::process::kind::ProcessKind;
 
@@ -37,6 +38,7 @@ impl DiskGuard {
     /// Deletes the caches that exceed the budget. Returns the sizes for the next call. Blocks.
     fn enforce_budget(&self, mut sizes: CacheSizes) -> CacheSizes {
         let directories = &self.executor.directories;
+        trim_bases(directories);
         sizes.update(directories, |application| self.is_cache_in_use(application));
 
         let max_bytes = budget::max_bytes(disk_fill(&directories.caches()));
@@ -57,6 +59,7 @@ impl DiskGuard {
         }
 
         let directories = &self.executor.directories;
+        trim_bases(directories);
         for application in budget::applications_with_caches(directories) {
             self.delete_unless_in_use(application, || Cache(directories.cache(application)).clear());
         }

@@ -96,6 +96,8 @@ impl Executor {
                 directories.data(application),
                 directories.air_gap_record(application),
                 directories.sessions(application),
+                directories.copies(application),
+                directories.copy_sockets(application),
             ];
             for path in directories.caches_of(application).into_iter().chain(own_paths) {
                 if let Err(error) = remove_if_present(&path) {

@@ -20,6 +20,7 @@ use super::Shared;
 use crate::builds::cache::Cache;
 use crate::failure::disk_failure;
 use crate::instances::sandbox_planner::SandboxInputs;
+use crate::instances::server_copies::CopyDirectories;
 use crate::instances::shared_directories;
 use crate::process::kind::{AssignedProcess, ProcessKind};
 use crate::sandbox::{DataDirectories, MemoryRank, Mount, Priority, Sandbox, UserRange, chown_all};
@@ -64,12 +65,21 @@ impl Shared {
             mounts.push(Mount::write(&sessions, SESSIONS));
         }
 
+        let copies = process.copies.map(|access| CopyDirectories::create(&self.directories, application, access, user));
+        let copies = copies.transpose().map_err(disk_failure("create the directories for copies"))?;
+
         let Some(home) = home else {
+            if let Some(copies) = &copies {
+                copies.use_host_paths(environment);
+            }
             data.use_host_paths(environment);
             shared_directories::use_host_paths(process.shared_directories, environment);
             return Ok(PreparedSandbox { sandbox: None, cache });
         };
 
+        if let Some(copies) = copies {
+            mounts.extend(copies.mount(environment));
+        }
         mounts.extend(shared_directories::mounts(process.shared_directories));
         if process.kind.is_service_client() {
             mounts.extend(shared_directories::client_mounts(process.shared_directories));
@@ -141,7 +151,9 @@ fn create_private_directory(path: &Path, user: Option<u32>) -> io::Result<()> {
 /// True for builds, and for tasks that belong to an application.
 fn has_cache(process: &AssignedProcess<'_>) -> bool {
     let has_application = process.subject.application_id != ApplicationId(0);
-    process.kind == ProcessKind::Build || (process.kind.is_task() && has_application)
+    // The client of a copy runs a user's commands, and must leave nothing behind for the server's tasks.
+    let is_trusted = process.copies.is_none();
+    process.kind == ProcessKind::Build || (process.kind.is_task() && has_application && is_trusted)
 }
 
 /// The limits that apply to a kind of process, out of the limits of the manifest and the node.
@@ -168,7 +180,7 @@ fn priority(process: &AssignedProcess<'_>) -> Priority {
 fn memory_rank(process: &AssignedProcess<'_>) -> MemoryRank {
     if process.kind == ProcessKind::Build {
         MemoryRank::Build
-    } else if is_air_gapped(process) {
+    } else if is_air_gapped(process) || process.copies.is_some() {
         MemoryRank::Rehearsal
     } else if process.is_server {
         MemoryRank::Server

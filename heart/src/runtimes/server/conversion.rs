@@ -3,25 +3,25 @@
 //! Both versions run for a while, but only accept connections on a socket in the sandbox's temporary directory.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, BufReader};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::{env, fs};
 
 use common::manifest::extensions::package;
 use common::manifest::service::ADMINISTRATOR;
 use host::remove_if_present;
 
-use super::postgres::{LIVE_DIRECTORY, initdb, major_of_data, program_for};
-use super::{PASSWORD_VARIABLE, ServerSettings, input, run};
+use super::dump::ServerAccess;
+use super::postgres::{initdb, major_of_data, program_for};
+use super::side_server::{PORT, WORKING_DIRECTORY};
+use super::{PASSWORD_VARIABLE, ServerSettings, run};
 
 /// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
 const PRIVATE_SERVER_OPTIONS: &str = "-c listen_addresses= -c autovacuum=off -k \"$PGHOST\"";
 /// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
 const TIMEOUT_SECONDS: &str = "86400";
-/// Overrides settings that an application may have given its database.
-pub(super) const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0 \
-    -c default_transaction_read_only=off";
+
 /// Removes databases whose `DROP` was interrupted, which PostgreSQL marks with this limit. `pg_upgrade` refuses them.
 const FINISH_DROPS: &str =
     r"SELECT format('DROP DATABASE %I', datname) FROM pg_database WHERE datconnlimit = -2 \gexec";
@@ -44,10 +44,10 @@ WHERE c.oid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND indisvalid 
 SELECT format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database()) WHERE :'changed' \gexec
 ";
 /// The first major version that records the version of a database's collation.
-const COLLATION_VERSIONS: u32 = 15;
+pub(super) const COLLATION_VERSIONS: u32 = 15;
 /// Gathers the statistics that `pg_upgrade` does not copy. If this fails for a table, the data is still intact, and
 /// autovacuum tries again.
-const ANALYZE_SCRIPT: &str = r"
+pub(super) const ANALYZE_SCRIPT: &str = r"
 \set ON_ERROR_STOP off
 SELECT format('ANALYZE %s', oid::regclass) FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm', 'p') \gexec
 ";
@@ -63,14 +63,13 @@ struct Installation<'a> {
     data: &'a Path,
 }
 
-/// Creates `copy` from the live data, which is not changed.
-pub(super) fn convert(settings: &ServerSettings, copy: &Path, new_major: u32) -> io::Result<()> {
-    let live = settings.data.join(LIVE_DIRECTORY);
-    let old = Installation::new(settings, &live, major_of_data(&live)?)?;
+/// Creates `copy` from the `original` data, which is not changed.
+pub(super) fn convert(settings: &ServerSettings, original: &Path, copy: &Path, new_major: u32) -> io::Result<()> {
+    let old = Installation::new(settings, original, major_of_data(original)?)?;
     let new = Installation::new(settings, copy, new_major)?;
 
     // We hold the lock, so no server uses the data: this file was left by a kill.
-    remove_if_present(&live.join("postmaster.pid"))?;
+    remove_if_present(&original.join("postmaster.pid"))?;
     let rows_before = old.while_running(|| {
         old.query("postgres", FINISH_DROPS)?;
         old.check_extensions(&new)?;
@@ -138,31 +137,21 @@ impl<'a> Installation<'a> {
         Ok(value)
     }
 
-    fn spawn_psql(&self, database: &str, script: &str) -> io::Result<Child> {
-        let mut psql = self.command("psql");
-        psql.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only"])
-            .arg("--set=ON_ERROR_STOP=1")
-            .envs([("PGDATABASE", database), ("PGOPTIONS", SESSION_OPTIONS)])
-            .stdin(input(script)?)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        psql.spawn()
-    }
-
-    /// Waits for `psql`, and returns the lines of its output.
-    fn finish(&self, psql: Child) -> io::Result<Vec<String>> {
-        let ended = psql.wait_with_output()?;
-        if !ended.status.success() {
-            let text = String::from_utf8_lossy(&ended.stderr);
-            let text = text.find("ERROR").map_or(&*text, |at| &text[at..]).trim();
-            let reason = format!("a check in PostgreSQL {} failed: {text}", self.major);
-            return Err(io::Error::other(reason));
-        }
-        ended.stdout.lines().collect()
+    fn with_access<T>(&self, work: impl FnOnce(&ServerAccess<'_>) -> io::Result<T>) -> io::Result<T> {
+        let directory = env::temp_dir();
+        let password = &self.settings.password;
+        let access = ServerAccess {
+            program: &self.program,
+            directory: &directory,
+            host: WORKING_DIRECTORY,
+            port: PORT,
+            password,
+        };
+        work(&access).map_err(|error| io::Error::other(format!("a check in PostgreSQL {} failed: {error}", self.major)))
     }
 
     fn query(&self, database: &str, script: &str) -> io::Result<Vec<String>> {
-        self.finish(self.spawn_psql(database, script)?)
+        self.with_access(|access| access.rows(database, script))
     }
 
     fn list_databases(&self) -> io::Result<Vec<String>> {
@@ -173,14 +162,8 @@ impl<'a> Installation<'a> {
     fn count_rows(&self) -> io::Result<BTreeMap<String, u64>> {
         let mut counts = BTreeMap::new();
         for database in self.list_databases()? {
-            let mut psql = self.spawn_psql(&database, ROWS_SCRIPT)?;
-            let mut count = 0;
-            if let Some(mut rows) = psql.stdout.take().map(BufReader::new) {
-                while rows.skip_until(b'\n')? > 0 {
-                    count += 1;
-                }
-            }
-            self.finish(psql)?;
+            let count = self.with_access(|access| access.count_lines(&database, ROWS_SCRIPT))?;
+
             counts.insert(database, count);
         }
         Ok(counts)

@@ -4,7 +4,7 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use common::manifest::service::ADMINISTRATOR;
 use common::manifest::service::settings::{SHARED_BUFFERS, SettingValues};
@@ -31,7 +31,9 @@ pub(super) const PROGRAMS: Language = Language {
 /// The name of the live data directory.
 pub(super) const LIVE_DIRECTORY: &str = "postgres";
 /// The file that contains the major version of the data.
-const VERSION_FILE: &str = "PG_VERSION";
+pub(super) const VERSION_FILE: &str = "PG_VERSION";
+/// The control file in a data directory.
+pub(super) const CONTROL_FILE: &str = "global/pg_control";
 /// More than a number and a line break.
 const VERSION_MAX_BYTES: u64 = 16;
 /// Access rules: all users from all addresses, with a password. Only the administrator's account may replicate.
@@ -215,6 +217,24 @@ pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
     let text = io::read_to_string(file.take(VERSION_MAX_BYTES))?;
     let invalid = |_| io::Error::other(format!("{VERSION_FILE} does not contain a major version"));
     text.trim().parse().map_err(invalid)
+}
+
+/// One of the programs of the data's version.
+pub(super) fn tool_command(data: &Path, name: &str) -> io::Result<Command> {
+    let mut command = Command::new(program_for(major_of_data(data)?)?.with_file_name(name));
+    command.env_clear().stderr(Stdio::null());
+    Ok(command)
+}
+
+/// A value from the data's control file.
+pub(super) fn control_field(data: &Path, name: &str) -> io::Result<String> {
+    let output = tool_command(data, "pg_controldata")?.arg(data).stderr(Stdio::piped()).output()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
+    value.ok_or_else(|| {
+        let cause = String::from_utf8_lossy(&output.stderr);
+        io::Error::other(format!("pg_controldata did not print `{name}` ({}) {}", output.status, cause.trim()))
+    })
 }
 
 /// The newest version that is installed on this machine.

@@ -126,6 +126,7 @@ async fn run_role(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<I
         None => std::future::pending().await,
         Some(ServerDuty::Standby(primary)) => Ok(standby::follow(member, postgres, primary).await),
         Some(ServerDuty::Retired(primary)) => Ok(standby::retire(member, postgres, primary).await),
+        Some(ServerDuty::Halted) => Ok(standby::halt(member, postgres).await),
         Some(duty) => primary::serve(member, postgres, duty).await,
     }
 }

@@ -113,7 +113,8 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
 
     // The server may have accepted writes since an earlier attempt completed its copy.
     delete(data, number)?;
-    let copy = settings.directory(&name(number), |copy| convert(settings, copy, to)).map_err(|error| {
+    let live = data.join(LIVE_DIRECTORY);
+    let copy = settings.directory(&name(number), |copy| convert(settings, &live, copy, to)).map_err(|error| {
         // On a full disk, the programs often cannot even log why they fail.
         let is_full = free_bytes(data).is_some_and(|free| free < DISK_RESERVE_BYTES);
         let cause = if is_full { "the disk is full: " } else { "" };

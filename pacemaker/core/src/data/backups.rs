@@ -129,24 +129,70 @@ impl LogCommand for OrderBackup {
             BackupTask::Import(number) => BackupOrder::new(OrderKind::Import(number)),
         };
 
-        // Only a restore can replace lost data. A new backup would be empty, and could displace a good backup.
-        if !order.source().is_some_and(|source| can_replace_lost_data(state, owner, service, source)) {
-            losses::check_not_lost(state, owner, service)?;
-        }
-        if !owner.is_new_order(service, &order)? {
-            return Ok(Outcome::Done);
-        }
-
-        if order.replaces_data() {
-            migrations::check_not_migrating(state, owner, service)?;
-        }
-        if order.loads_backup() {
-            check_restorable(state, owner, service)?;
-            place_lost_data(change, *application, service)?;
-        }
-        submit_order(change, *application, service, order);
+        submit_if_possible(change, *application, service, order)?;
         Ok(Outcome::Done)
     }
+}
+
+/// Orders a restore from an archive or a server, with the checks of any other restore.
+pub(crate) fn order_unlisted(
+    change: &mut Transition<'_>,
+    target: &ServiceReference,
+    source: Backup,
+) -> Result<(), Rejection> {
+    let state = &*change.state;
+    let owner = state.find_application(target.application)?;
+    copies::check_backed_up(state, owner, &target.service)?;
+    data_owners::check_not_moving(state, owner, &target.service)?;
+    if let BackupLocation::ArchiveOf(origin) | BackupLocation::ServerOf(origin) = &source.place {
+        check_same_kind(state, owner, &target.service, origin)?;
+    }
+
+    submit_if_possible(change, target.application, &target.service, BackupOrder::restore(source))
+}
+
+/// The source of a restore that copies a running PostgreSQL. None for other services, which are backed up first.
+pub(crate) fn running_server(change: &Transition<'_>, origin: &ServiceReference) -> Result<Option<Backup>, Rejection> {
+    let state = &*change.state;
+    let service = &origin.service;
+    if !service_kinds::is_copied_as_files(state, origin.application, service) {
+        return Ok(None);
+    }
+
+    let owner = state.find_application(origin.application)?;
+    data_owners::check_not_moving(state, owner, service)?;
+    previews::check_data_may_leave(state, owner)?;
+    losses::check_not_lost(state, owner, service)?;
+    Ok(Some(Backup::unlisted(change.now(), BackupLocation::ServerOf(origin.clone()))))
+}
+
+/// Submits an order, unless it is running already, or the service's data is in no state for it.
+fn submit_if_possible(
+    change: &mut Transition<'_>,
+    id: ApplicationId,
+    service: &ServiceName,
+    order: BackupOrder,
+) -> Result<(), Rejection> {
+    let state = &*change.state;
+    let owner = state.find_application(id)?;
+
+    // Only a restore can replace lost data. A new backup would be empty, and could displace a good backup.
+    if !order.source().is_some_and(|source| can_replace_lost_data(state, owner, service, source)) {
+        losses::check_not_lost(state, owner, service)?;
+    }
+    if !owner.is_new_order(service, &order)? {
+        return Ok(());
+    }
+
+    if order.replaces_data() {
+        migrations::check_not_migrating(state, owner, service)?;
+    }
+    if order.loads_backup() {
+        check_restorable(state, owner, service)?;
+        place_lost_data(change, id, service)?;
+    }
+    submit_order(change, id, service, order);
+    Ok(())
 }
 
 /// Gives an order its number and its author, makes it the service's present order, and begins its job.
@@ -199,6 +245,8 @@ pub fn check_stored(state: &State, content: &PackageReference, location: &Backup
         BackupLocation::Pacemakers
         | BackupLocation::Bucket { .. }
         | BackupLocation::Archive
+        | BackupLocation::ArchiveOf(_)
+        | BackupLocation::ServerOf(_)
         | BackupLocation::Beside { .. } => Ok(()),
     }
 }

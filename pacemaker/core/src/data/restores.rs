@@ -5,6 +5,7 @@
 
 pub mod broken_servers;
 pub mod dropped;
+pub mod exchange;
 pub mod side_copies;
 pub mod switching;
 pub mod transfer;

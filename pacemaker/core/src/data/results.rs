@@ -13,7 +13,7 @@ use crate::data::backups::{self, buckets, final_backups, replaced, sets};
 use crate::data::jobs::{self, DueOrder};
 use crate::data::lost::{clear_loss, is_lost};
 use crate::data::moves;
-use crate::data::restores::broken_servers;
+use crate::data::restores::{broken_servers, exchange};
 use crate::data::standbys::files::takeover;
 use crate::instances::desired::keeps_failing;
 use crate::instances::placing;
@@ -123,10 +123,7 @@ impl RecordBackup {
         }
 
         let source = order.source()?;
-        Some(RestoredData {
-            backup: (source.place != BackupLocation::Archive).then_some(source.number),
-            at: source.data_time(),
-        })
+        Some(RestoredData { backup: (!source.place.is_unlisted()).then_some(source.number), at: source.data_time() })
     }
 
     /// Forgets that the data was missing, and that its last backup failed for that reason.
@@ -150,6 +147,9 @@ impl RecordBackup {
         let id = self.application;
         let service = &self.service;
 
+        if order.exchange.is_some() {
+            exchange::end_exchange(change, id, service, self.outcome.is_ok());
+        }
         if let Some(application) = change.application(id)
             && order.stage == Some(OrderStage::Holding)
         {

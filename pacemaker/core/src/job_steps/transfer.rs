@@ -5,7 +5,7 @@ use common::api::definitions::Stopped;
 use common::id::ApplicationId;
 use common::job::{JobFailure, StepName};
 
-use crate::data::backups::{BackupTask, OrderBackup, pending_orders};
+use crate::data::backups::{BackupTask, OrderBackup, order_unlisted, pending_orders, running_server};
 use crate::data::restores::switching;
 use crate::data::results;
 use crate::data::settle::settle_data_jobs;
@@ -89,8 +89,17 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
                 let source = change.state.find_application(from)?;
                 let is_source_ready = !is_published || transfer::is_quiet(change.state, source);
                 wait_until(source.orders().next().is_none() && is_source_ready)?;
-                OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(change)?;
-                TransferStage::BackingUp
+
+                // The backup of a publication is the way back to the original's data.
+                let origin = ServiceReference { application: from, service: service.clone() };
+                if !is_published && let Some(server) = running_server(change, &origin)? {
+                    order_unlisted(change, &ServiceReference { application: id, service }, server)?;
+                    transfer.on_failure = transfer.on_failure.or(Some(Stopped::Background));
+                    TransferStage::Restoring
+                } else {
+                    OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(change)?;
+                    TransferStage::BackingUp
+                }
             }
             TransferStage::Building | TransferStage::Deploying | TransferStage::Waiting | TransferStage::BackingUp => {
                 if from != id {

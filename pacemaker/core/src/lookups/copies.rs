@@ -6,7 +6,6 @@ use std::cmp::Reverse;
 
 use common::api::backups::BackupReason;
 use common::api::data_copies::{CopyKind, DataCopy};
-use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::{ATTACHED, BUCKET, PARAMETERS, PROGRAM, server};
 use common::node::Role;
@@ -69,7 +68,7 @@ pub(crate) fn default_source(
 
     match best {
         Some(DataCopy { kind: CopyKind::Archive, at: Some(at), .. }) => {
-            Ok(Backup::new(at, PackageReference::empty(), BackupLocation::Archive))
+            Ok(Backup::unlisted(at, BackupLocation::Archive))
         }
         best => backup(state, application.id, service, best.and_then(|copy| copy.backup)),
     }

@@ -2,7 +2,8 @@
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
-use common::manifest::service::{ATTACHED, FILESYSTEM, Server, runs_in_image, server, serverless};
+use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES, Server, runs_in_image, server, serverless};
+use common::protocol::Feature;
 use common::shared_directory::SharedDirectory;
 use common::text::join_or;
 
@@ -139,4 +140,13 @@ pub(crate) fn check_not_shared(state: &State, application: &Application, name: &
         directory.mount_point.display()
     );
     Err(RejectionCode::Invalid.with(reason))
+}
+
+/// True if recoveries and clones of a service start from the files of its server, and make no backup first.
+pub(crate) fn is_copied_as_files(state: &State, application: ApplicationId, service: &ServiceName) -> bool {
+    let Some(owner) = state.applications.get(&application) else {
+        return false;
+    };
+    let is_postgres = kind_by_name(state, owner, service).is_some_and(|kind| kind.as_str() == POSTGRES);
+    state.supports(Feature::ServerCopies) && is_postgres && state.server_of(application, service).is_some()
 }

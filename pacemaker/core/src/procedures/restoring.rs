@@ -4,7 +4,8 @@
 //! Pending ─► BackingUp, or the archive is replayed ─► Restoring
 //! ```
 //! `obtain_backup` orders the backup from the source, and `order_restore` then loads it into the target. Each order is
-//! a part of the procedure's job, and `advance_restore` takes the next stage when that part has ended.
+//! a part of the procedure's job, and `advance_restore` takes the next stage when that part has ended. A managed
+//! PostgreSQL needs no backup: its restore reads the archive or the server itself.
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, JobId, ServiceName};
@@ -18,9 +19,10 @@ use crate::data::restores::side_copies::CopyBackup;
 use crate::definition::transfer;
 use crate::job_steps::abort::abort_procedure;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::lookups::copies;
+use crate::lookups::{copies, service_kinds};
 use crate::procedures::{NewProcedure, begin_procedure, enter_step, has_last_part_succeeded};
 use crate::records::applications::VersionTarget;
+use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, wait_until};
 use crate::records::procedures::{DataRestore, Progress, RestoreStage, Work};
 use crate::records::services::ServiceReference;
@@ -80,11 +82,13 @@ impl LogCommand for RestoreData {
             return Err(rejection);
         }
 
+        let needs_backup =
+            !service_kinds::is_copied_as_files(change.state, self.source.application, &self.source.service);
         Ok(begin_procedure(
             change,
             NewProcedure {
                 kind: JobKind::Restore,
-                steps: &[StepName::BackUp, StepName::Restore],
+                steps: if needs_backup { &[StepName::BackUp, StepName::Restore] } else { &[StepName::Restore] },
                 target,
                 work: Work::Restore(work),
                 last_job,
@@ -168,6 +172,10 @@ pub(super) fn advance_restore(
 
 /// Orders the backup from the source: a replay of its archive for an earlier time, or else a new backup.
 fn obtain_backup(change: &mut Transition<'_>, work: &mut DataRestore) -> Result<(), Rejection> {
+    if let Some(source) = unlisted_source(change, work)? {
+        return order_unlisted(change, work, source);
+    }
+
     let ServiceReference { application, service } = work.source.clone();
     if let Some(to) = work.to {
         // A recovery that another job has ordered cannot be a part of this one.
@@ -181,6 +189,38 @@ fn obtain_backup(change: &mut Transition<'_>, work: &mut DataRestore) -> Result<
     }
 
     work.stage = RestoreStage::BackingUp;
+    Ok(())
+}
+
+/// The archive or the running server of the source, if it is a managed PostgreSQL.
+fn unlisted_source(change: &Transition<'_>, work: &DataRestore) -> Result<Option<Backup>, Rejection> {
+    let source = &work.source;
+    let Some(to) = work.to else {
+        return backups::running_server(change, source);
+    };
+    if !service_kinds::is_copied_as_files(change.state, source.application, &source.service) {
+        return Ok(None);
+    }
+
+    let recovery = OrderRecovery { application: source.application, service: source.service.clone(), to };
+    recovery.check_archived(change.state, change.now())?;
+    let place =
+        if *source == work.target { BackupLocation::Archive } else { BackupLocation::ArchiveOf(source.clone()) };
+    Ok(Some(Backup::unlisted(to, place)))
+}
+
+/// Orders that an archive or a server is copied into the target, or into a copy next to it.
+fn order_unlisted(change: &mut Transition<'_>, work: &mut DataRestore, source: Backup) -> Result<(), Rejection> {
+    let target = &work.target;
+    wait_for_orders(change.state, target.application, &target.service)?;
+
+    if let Some(name) = &work.copy {
+        copy_command(target, None, name).order(change, Some(source))?;
+    } else {
+        backups::order_unlisted(change, target, source)?;
+    }
+
+    work.stage = RestoreStage::Restoring;
     Ok(())
 }
 

@@ -28,11 +28,12 @@ use crate::jobs::run::end_runs;
 use crate::jobs::story;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::definitions::definition_of;
-use crate::lookups::{copies, losses};
+use crate::lookups::{copies, losses, service_kinds};
 use crate::procedures::{NewProcedure, begin_procedure, enter_step, restoring};
 use crate::protection;
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::orders::BackupOrder;
+use crate::records::backups::{Backup, BackupLocation};
 use crate::records::definitions::Definition;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, wait_until};
 use crate::records::procedures::{Progress, Return, ReturnStage, Work};
@@ -273,7 +274,7 @@ fn adopt_changes(change: &Transition<'_>, id: ApplicationId, work: &mut Return) 
     Ok(())
 }
 
-/// Replays one archive after the other, and then restores all backups.
+/// Restores the data of all services.
 fn restore_point(
     change: &mut Transition<'_>,
     job: JobId,
@@ -288,12 +289,15 @@ fn restore_point(
     let mut backups = BTreeMap::new();
     for (service, backup) in &mut work.sources {
         *backup = backup.or_else(|| recovery::recovered_backup(change.state, id, service, work.at));
-        let Some(number) = *backup else {
-            let order = OrderRecovery { application: id, service: service.clone(), to: work.at };
-            order.apply(change)?;
-            return wait_until(false);
-        };
-        backups.insert(service.clone(), number);
+        if backup.is_none() {
+            let recovery = OrderRecovery { application: id, service: service.clone(), to: work.at };
+            if !service_kinds::is_copied_as_files(change.state, id, service) {
+                recovery.apply(change)?;
+                return wait_until(false);
+            }
+            recovery.check_archived(change.state, change.now())?;
+        }
+        backups.insert(service.clone(), *backup);
     }
 
     let application = change.state.find_application(id)?;
@@ -302,7 +306,7 @@ fn restore_point(
         application.versions.values().filter(|version| application.current != Some(version.number));
     wait_until(has_no_orders && other_versions.all(|version| transfer::has_no_writers(change.state, version)))?;
 
-    restore_together(change, id, &backups)?;
+    restore_together(change, id, work.at, &backups)?;
     // A command that was started after the point would write to the restored data.
     end_runs(change, id);
     interrupt_commands(change, id);
@@ -310,16 +314,21 @@ fn restore_point(
     Ok(())
 }
 
-/// Restores backups as a set: no service's data is replaced until all backups are loaded.
+/// Restores backups as a set: no service's data is replaced until all backups are loaded. A service without a number
+/// is recovered from its archive, as it was `at` that time.
 fn restore_together(
     change: &mut Transition<'_>,
     id: ApplicationId,
-    backups: &BTreeMap<ServiceName, u64>,
+    at: Timestamp,
+    backups: &BTreeMap<ServiceName, Option<u64>>,
 ) -> Result<(), Rejection> {
     let set = Some(BackupSet { number: 0, size: backups.len(), is_for_cluster: false });
     let mut orders = Vec::new();
     for (service, number) in backups {
-        let backup = copies::backup(change.state, id, service, Some(*number))?;
+        let backup = match number {
+            Some(_) => copies::backup(change.state, id, service, *number)?,
+            None => Backup::unlisted(at, BackupLocation::Archive),
+        };
         orders.push((service.clone(), BackupOrder { set, ..BackupOrder::restore(backup) }));
     }
     restore_set(change, id, orders)

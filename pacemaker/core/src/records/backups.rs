@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::records::backups::archives::Archive;
 use crate::records::backups::orders::BackupOrder;
+use crate::records::services::ServiceReference;
 use crate::records::settings::Sealed;
 
 /// The author of the backups that are made for points to return to.
@@ -223,6 +224,11 @@ impl Backup {
         }
     }
 
+    /// The source of a restore that reads an archive or a server.
+    pub fn unlisted(at: Timestamp, location: BackupLocation) -> Self {
+        Self::new(at, PackageReference::empty(), location)
+    }
+
     /// True for data that a restore, an import or a takeover has replaced.
     pub const fn is_replaced_data(&self) -> bool {
         self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
@@ -308,6 +314,17 @@ pub enum BackupLocation {
     },
     /// Nowhere yet: the service's archive is replayed up to its time. Only the source of a restore is here.
     Archive,
+    /// Like `Archive`, for the archive of another service.
+    ArchiveOf(ServiceReference),
+    /// Nowhere yet: it is copied from the running PostgreSQL of another service. Only the source of a restore is here.
+    ServerOf(ServiceReference),
+}
+
+impl BackupLocation {
+    /// True for the source of a restore that is read from an archive or a server, and so is not listed as a backup.
+    pub const fn is_unlisted(&self) -> bool {
+        matches!(self, Self::Archive | Self::ArchiveOf(_) | Self::ServerOf(_))
+    }
 }
 
 /// The buckets that have backups, and the bucket for new backups. A replaced bucket is remembered until it is empty.

@@ -43,7 +43,7 @@ impl Offer {
 pub type Offers = BTreeMap<PluginName, Offer>;
 
 /// A service of an application, which a server is for, or which another application also uses.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceReference {
     /// The application that owns the service.
     pub application: ApplicationId,

@@ -122,15 +122,16 @@ fn route_of(state: &State, application: &Application, version: &Version, instanc
     let mut backends = backends(state, version, instance_type);
     let awaits_page_check =
         instance_type.exclusive && application.awaits_pages() && application.exclusive_owner == Some(version.number);
-    if application.is_updating() || awaits_page_check || application.awaits_installer_check() {
+    let holds_requests =
+        application.is_updating() || application.awaits_installer_check() || application.awaits_exchange();
+    if holds_requests || awaits_page_check {
         backends.clear();
     }
 
     let is_exclusive_paused = instance_type.exclusive && (application.handover || application.is_held);
     let is_paused = application.is_resuming
-        || application.is_updating()
+        || holds_requests
         || application.stopped == Some(Stopped::Publishing)
-        || application.awaits_installer_check()
         || is_exclusive_paused;
 
     Route {

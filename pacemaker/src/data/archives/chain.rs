@@ -12,8 +12,9 @@ use pacemaker_core::data::archives::ArchiveEvent;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::Backup;
-use pacemaker_core::records::backups::archives::{Archive, LogHead};
+use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::archives::plans::{archived_bytes, files_to_merge, is_full};
 use pacemaker_views::data::backups::nightly::NO_SPACE;
 
@@ -65,6 +66,33 @@ impl BackupRunner {
             return Ok(());
         }
         self.extend(key, &self.wal_reader(key).await?, Some(time)).await
+    }
+
+    /// The files that recover a time. The live server is only needed for a time that is not archived yet.
+    pub(in crate::data) async fn chain_to(&self, service: &ServiceReference, time: Timestamp) -> io::Result<Chain> {
+        let key = (service.application, service.service.clone());
+        if self.archive(&key).chain_to(time).is_none() {
+            self.archive_until(&key, time)
+                .await
+                .map_err(|error| io::Error::other(format!("could not archive the log up to that time: {error}")))?;
+        }
+        self.archive(&key).chain_to(time).ok_or_else(|| {
+            io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")
+        })
+    }
+
+    /// Archives everything that a server has committed, and returns the chain that has it. None if archiving is off,
+    /// or fails.
+    pub(in crate::data) async fn chain_to_present(&self, service: &ServiceReference) -> Option<Chain> {
+        let key = (service.application, service.service.clone());
+        // The server's clock may differ from ours, so only a time that no chain reaches is sure to add its last log.
+        if let Err(error) = self.archive_until(&key, Timestamp(u64::MAX)).await {
+            tracing::info!(application = %key.0, service = %key.1, %error, "could not archive the log for a copy");
+            return None;
+        }
+
+        let mut archive = self.archive(&key);
+        archive.head.and_then(|_| archive.chains.pop())
     }
 
     /// Moves the head of the newest chain to the timeline of a new primary. Ends the chain if that is impossible.
@@ -149,7 +177,7 @@ impl BackupRunner {
     }
 
     /// The bytes of stored files, one after the other.
-    pub(super) fn read_files(&self, files: Vec<Backup>) -> Content {
+    pub(in crate::data) fn read_files(&self, files: Vec<Backup>) -> Content {
         let runner = self.clone();
         let contents = stream::iter(files).then(move |file| {
             let runner = runner.clone();

@@ -3,7 +3,7 @@
 //! ```text
 //! base backup and log ─► pm server replay, in an empty sandbox ─► the dump ─► RecordRecovery
 //! ```
-//! The live server is only needed for a time that is not archived yet.
+//! Restores use this only for other versions and for offered servers: `server_copies` keeps the replayed server.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +16,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, OrderRecovery, RecordRecovery};
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::Chain;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::archives::recovery;
 use pacemaker_views::toolchains::servers;
 
@@ -95,24 +96,16 @@ impl Recoveries {
     async fn recover(&self, order: &OrderRecovery, failure_count: u32) -> io::Result<Backup> {
         let runner = &self.0;
         let key = (order.application, order.service.clone());
-        if runner.archive(&key).chain_to(order.to).is_none() {
-            runner
-                .archive_until(&key, order.to)
-                .await
-                .map_err(|error| io::Error::other(format!("could not archive the log up to that time: {error}")))?;
-        }
-
         let dump = runner.replay(order, failure_count as usize).await?;
         runner.store_file(&key, dump, order.to).await
     }
 }
 
 impl BackupRunner {
-    /// A dump of the database as it was at an archived time. Each retry runs on the next eligible node.
+    /// A dump of the database as it was at some time. Each retry runs on the next eligible node.
     pub(crate) async fn replay(&self, order: &OrderRecovery, failure_count: usize) -> io::Result<Content> {
-        let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
-            io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")
-        })?;
+        let service = ServiceReference { application: order.application, service: order.service.clone() };
+        let chain = self.chain_to(&service, order.to).await?;
 
         let (excluded_nodes, task) = self.context.read(|state| plan(state, order, &chain, failure_count))?;
 

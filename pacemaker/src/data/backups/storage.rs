@@ -236,7 +236,9 @@ pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: 
     match &backup.place {
         BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
         BackupLocation::Bucket { number, key } => open(context, *number)?.read(key, &backup.content).await,
-        BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
+        BackupLocation::Archive | BackupLocation::ArchiveOf(_) | BackupLocation::ServerOf(_) => {
+            Err(io::Error::other("it is read from an archive or a server, and was never written to a file"))
+        }
         BackupLocation::Beside { .. } => {
             let reason = "it is next to the live data, and was never written to a file: restore it";
             Err(io::Error::other(reason))

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};
+use common::server_copies::CopyPurpose;
 use common::time::Span;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
@@ -21,6 +22,7 @@ use pacemaker_views::managed_servers::settings;
 use tokio::time::Instant;
 
 use crate::data::restores::RestoreResource;
+use crate::data::server_copies::WantedCopy;
 use crate::data::{Attempt, BackupRunner};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::{ServiceError, SideDatabase, TEST_LOAD_NUMBER, Transfer};
@@ -112,7 +114,7 @@ impl BackupRunner {
         };
         let took = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
 
-        if let Err(error) = transfer.discard(SideDatabase::Loaded(TEST_LOAD_NUMBER)).await {
+        if let Err(error) = self.discard(&order_of(due), &[SideDatabase::Loaded(TEST_LOAD_NUMBER)]).await {
             tracing::info!(
                 %application,
                 %service,
@@ -148,11 +150,7 @@ impl BackupRunner {
 
     /// Loads the backup, and returns what the client has counted.
     async fn load_and_count(&self, test: &DueTest, transfer: &Transfer) -> Result<Option<String>, ServiceError> {
-        let due = DueOrder {
-            application: test.application,
-            service: test.service.clone(),
-            order: BackupOrder::backup(TEST_LOAD_NUMBER),
-        };
+        let due = order_of(test);
         let attempt = Attempt { due: &due, tried: &mut Vec::new() };
 
         // A second set of keys would make the server evict live keys, or refuse the application's writes.
@@ -164,6 +162,13 @@ impl BackupRunner {
         if !transfer.has_client() {
             self.load(attempt, transfer, &test.backup).await?;
             return Ok(None);
+        }
+
+        if let Some(host) = self.copy_host(&due) {
+            transfer.admit().await?;
+            let is_schema_only = test.depth == TestDepth::Schema;
+            let wanted = WantedCopy { host, source: &test.backup, purpose: CopyPurpose::Test, is_schema_only };
+            return Ok(Box::pin(self.make_copy(&attempt, wanted)).await?.contents);
         }
 
         let mut args = vec!["test"];
@@ -182,11 +187,21 @@ impl BackupRunner {
         } else {
             let prepared = self.prepare_database(&attempt, transfer, &test.backup).await?;
             let (database, bytes) = prepared.ok_or_else(|| io::Error::other("the server has no place for a test"))?;
-            self.feed(attempt, &[&args[..], &["--database", &database]].concat(), bytes).await?
+            args.extend(["--database", &database]);
+            self.watching_disk(&due, self.feed(attempt, &args, bytes)).await?
         };
 
         let output = String::from_utf8_lossy(&output);
         Ok(output.lines().next_back().map(str::to_owned))
+    }
+}
+
+/// The order that a test acts as.
+fn order_of(test: &DueTest) -> DueOrder {
+    DueOrder {
+        application: test.application,
+        service: test.service.clone(),
+        order: BackupOrder::backup(TEST_LOAD_NUMBER),
     }
 }
 

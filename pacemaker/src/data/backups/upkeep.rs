@@ -203,11 +203,10 @@ impl BackupRunner {
 
     async fn delete_replaced(&self, due: &DueOrder) -> io::Result<()> {
         let order_number = due.order.order;
-        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
-        if !transfer.is_directory() {
+        if self.copy_host(due).is_some() || !Transfer::new(due.application, &due.service, &self.context)?.is_directory()
+        {
             // A restored copy was loaded and never swapped with the live data, so it is still the loaded database.
-            transfer.discard(SideDatabase::Loaded(order_number)).await?;
-            return transfer.discard(SideDatabase::Kept(order_number)).await;
+            return self.discard(due, &[SideDatabase::Loaded(order_number), SideDatabase::Kept(order_number)]).await;
         }
 
         let args = ["discard", "--with", &order_number.to_string()];

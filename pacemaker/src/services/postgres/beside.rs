@@ -1,4 +1,4 @@
-//! PostgreSQL: a restore loads a new database, then renames that database and the live database in one transaction.
+//! An offered PostgreSQL: a restore loads a new database, then renames it and the live database in one transaction.
 //!
 //! The live database may be missing or broken. If it works, it only contributes what an administrator has added to it,
 //! and the settings that backups of earlier releases lack.
@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Error};
 
 use super::{
     ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, role_settings, wal,
@@ -26,13 +26,14 @@ const MARKER_SETTING: &str = "application_name";
 /// The marker's value if the database also has all settings of its role. Earlier releases wrote another value.
 const HAS_ROLE_SETTINGS: &str = "paasmaker with role settings";
 
+/// A query for whether the administrator has a setting in the database `$1` that matches the pattern `$2`.
+const IS_MARKED_QUERY: &str = "SELECT FROM pg_db_role_setting JOIN pg_database ON pg_database.oid = setdatabase, \
+    unnest(setconfig) AS setting WHERE datname = $1::text AND pg_get_userbyid(setrole) = current_user AND setting LIKE $2";
+
 /// A query for the statements that give a loaded database the limit, privileges and settings that it inherits from the
 /// live database. The query continues a `WITH` that defines `settings`. The read-only account `$4` inherits nothing,
 /// because it could still write there.
-const INHERITANCE_QUERY: &str = ", live AS (
-    SELECT *, NOT EXISTS (SELECT FROM settings JOIN pg_database loaded ON loaded.oid = setdatabase
-        WHERE loaded.datname = $2::text AND pg_get_userbyid(setrole) = current_user AND name = $3) AS gives_all
-    FROM pg_database WHERE datname = $1)
+const INHERITANCE_QUERY: &str = ", live AS (SELECT *, $3::bool AS gives_all FROM pg_database WHERE datname = $1)
 SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', $2::text, datconnlimit) FROM live WHERE gives_all AND datconnlimit > 0
 UNION ALL SELECT format('GRANT %s ON DATABASE %I TO %s%s', privilege_type, $2::text,
     CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END,
@@ -103,15 +104,31 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> Result<Option<
 }
 
 async fn inherit(client: &Client, account: &Account, loaded: &str) -> io::Result<()> {
-    let reader = login_of(account);
-    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){INHERITANCE_QUERY}");
     let copy = async {
-        for statement in client.query(&query, &[&account.name, &loaded, &MARKER_SETTING, &reader]).await? {
-            client.batch_execute(statement.get(0)).await?;
+        let is_marked = client.query_opt(IS_MARKED_QUERY, &[&loaded, &format!("{MARKER_SETTING}=%")]).await?.is_some();
+        for statement in inheritance(client, [&account.name, loaded, &login_of(account)], !is_marked).await? {
+            client.batch_execute(&statement).await?;
         }
         Ok(())
     };
     copy.await.map_err(|error| io_error(&error))
+}
+
+/// The statements that give a database of the same name in another server what an administrator has added to this one.
+pub(super) async fn administrators_additions(client: &Client, live: &str, reader: &str) -> Result<Vec<String>, Error> {
+    inheritance(client, [live, live, reader], false).await
+}
+
+async fn inheritance(client: &Client, [live, new, reader]: [&str; 3], gives_all: bool) -> Result<Vec<String>, Error> {
+    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){INHERITANCE_QUERY}");
+    let rows = client.query(&query, &[&live, &new, &gives_all, &reader]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// True if a database next to the live one has all settings of its role.
+pub(super) async fn has_role_settings(client: &Client, database: &str) -> Result<bool, Error> {
+    let marker = format!("{MARKER_SETTING}={HAS_ROLE_SETTINGS}");
+    Ok(client.query_opt(IS_MARKED_QUERY, &[&database, &marker]).await?.is_some())
 }
 
 fn mark(database: &str) -> String {
@@ -120,11 +137,8 @@ fn mark(database: &str) -> String {
 
 /// The statements that exchange the settings of the role, each with its semicolon. Data from earlier releases does not
 /// say which settings the role had, so they stay.
-async fn exchange_role_settings(client: &Client, live: &str, from: &str) -> Result<String, tokio_postgres::Error> {
-    let query = "SELECT FROM pg_db_role_setting JOIN pg_database ON pg_database.oid = setdatabase \
-        WHERE datname = $1::text AND pg_get_userbyid(setrole) = current_user AND $2::text = ANY (setconfig)";
-    let marker = format!("{MARKER_SETTING}={HAS_ROLE_SETTINGS}");
-    if client.query_opt(query, &[&from, &marker]).await?.is_none() {
+async fn exchange_role_settings(client: &Client, live: &str, from: &str) -> Result<String, Error> {
+    if !has_role_settings(client, from).await? {
         return Ok(String::new());
     }
 

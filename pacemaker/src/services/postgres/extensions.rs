@@ -49,9 +49,22 @@ impl Extension {
 /// Takes the steps in a new database that its application may not take. If a step fails, whatever needs that step
 /// cannot be loaded, and the client reports that. `head` is the beginning of the dump.
 pub(super) async fn prepare_restore(request: &ServiceRequest, database: &str, head: &str) -> io::Result<()> {
-    let owner = Account::for_request(request)?.name;
     let client = connect_to(database, request).await?;
+    for statement in restore_statements(&client, request, head).await? {
+        if let Err(error) = client.batch_execute(&statement).await {
+            tracing::warn!(database, error = %io_error(&error), "could not prepare a database for a restore");
+        }
+    }
+    Ok(())
+}
 
+/// The statements of [`prepare_restore`]. `client` may be in any database of a server with the same programs.
+pub(super) async fn restore_statements(
+    client: &Client,
+    request: &ServiceRequest,
+    head: &str,
+) -> io::Result<Vec<String>> {
+    let owner = Account::for_request(request)?.name;
     let requested = request.service.extensions.iter().map(|name| Extension::new(name.as_str(), "public"));
     let mut candidates: Vec<_> = named_in(head).take(EXTENSIONS_MAX).chain(requested).collect();
     candidates.retain(|extension| EXTENSIONS.contains(&extension.name.as_str()));
@@ -84,14 +97,7 @@ pub(super) async fn prepare_restore(request: &ServiceRequest, database: &str, he
              CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema} CASCADE"
         )
     });
-    let statements: Vec<String> = create_extensions.chain([own_public_schema]).collect();
-
-    for statement in statements {
-        if let Err(error) = client.batch_execute(&statement).await {
-            tracing::warn!(database, error = %io_error(&error), "could not prepare a database for a restore");
-        }
-    }
-    Ok(())
+    Ok(create_extensions.chain([own_public_schema]).collect())
 }
 
 /// The extensions that a dump creates.
@@ -112,7 +118,7 @@ async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<Extens
 
 /// Creates the extensions that are missing in a database, which has the name of its owner. Extensions that a manifest
 /// no longer names stay, because tables may use them.
-pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Result<()> {
+pub(in crate::services) async fn create(request: &ServiceRequest, database: &str) -> io::Result<()> {
     if request.service.extensions.is_empty() {
         return Ok(());
     }

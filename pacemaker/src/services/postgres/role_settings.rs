@@ -5,6 +5,7 @@
 //! database does not have, and leaves it with the replaced one, so that swapping back restores it.
 
 use common::manifest::service::POSTGRES_SETTINGS;
+use postgres_protocol::escape::escape_literal;
 use tokio_postgres::{Client, Error};
 
 /// Defines `own`, the settings that the role `$1` can change itself, and `bound`, its settings in single databases.
@@ -18,11 +19,10 @@ const DEFINITIONS: &str = ", of_role AS (
     SELECT datname::text, of_role.* FROM of_role JOIN pg_database ON pg_database.oid = setdatabase
 ) ";
 
-/// A backup gives a database only those settings of its role that the role lacks. This query binds the others to the
-/// database `$2`. It finds them in the backup's preamble `$3`, where their conditions are quoted as part of a `DO`.
-const BIND_QUERY: &str = r"SELECT format('ALTER ROLE %I IN DATABASE %I %s', $1::text, $2::text, clause) FROM own
-    WHERE strpos($3::text,
-        replace(replace(format('%L = ANY (rolconfig)', name || '=' || value), '\', '\\'), '''', '''''')) > 0";
+/// A backup gives a database only those settings of its role that the role lacks. This is the condition of such a
+/// setting, as it is quoted in the backup's preamble.
+const QUOTED_CONDITION: &str =
+    r"replace(replace(format('%L = ANY (rolconfig)', name || '=' || value), '\', '\\'), '''', '''''')";
 
 /// Binds the role's settings to the live database, which has the role's name. Where the new database `$2` has the same
 /// value, the setting stays with the role; otherwise it is reset.
@@ -37,11 +37,42 @@ const PREAMBLE_END: &str = "\n--\n-- PostgreSQL database dump";
 
 /// The statements that prepare a new database for a backup that begins with `head`.
 pub(super) async fn before_load(client: &Client, role: &str, loaded: &str, head: &str) -> Result<Vec<String>, Error> {
-    // Users can upload any file as a backup, but text has no zero bytes.
-    let preamble = head.split(PREAMBLE_END).next().unwrap_or_default().replace('\0', "");
-    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){DEFINITIONS}{BIND_QUERY}");
-    let rows = client.query(&query, &[&role, &loaded, &preamble]).await?;
+    // The settings that the role has already are bound to the database.
+    let query = format!(
+        "WITH settings AS ({POSTGRES_SETTINGS}){DEFINITIONS} \
+         SELECT format('ALTER ROLE %I IN DATABASE %I %s', $1::text, $2::text, clause) FROM own \
+         WHERE strpos($3::text, {QUOTED_CONDITION}) > 0"
+    );
+    let rows = client.query(&query, &[&role, &loaded, &preamble_of(head)]).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// A query for the statements that give a role its settings back, after a backup that begins with `head` has bound
+/// them to the database in a server of its own.
+pub(super) fn unbind_query(role: &str, head: &str) -> String {
+    let role = escape_literal(role);
+    let preamble = escape_literal(&preamble_of(head));
+    format!(
+        "WITH settings AS ({POSTGRES_SETTINGS}) \
+         SELECT format('ALTER ROLE %1$I %2$s; ALTER ROLE %1$I IN DATABASE %1$I RESET %3$I', {role}, clause, name) \
+         FROM settings WHERE pg_get_userbyid(setrole) = {role} AND setdatabase <> 0 \
+         AND strpos({preamble}, {QUOTED_CONDITION}) > 0"
+    )
+}
+
+/// The statements that reset the settings which a dump of another database has only got from the live role.
+pub(super) async fn after_conversion(client: &Client, role: &str, database: &str) -> Result<Vec<String>, Error> {
+    let query = format!(
+        "WITH settings AS ({POSTGRES_SETTINGS}){DEFINITIONS} SELECT format('ALTER ROLE %I RESET %I', $1::text, name) \
+         FROM own WHERE (name, value) NOT IN (SELECT name, value FROM bound WHERE datname = $2::text)"
+    );
+    let rows = client.query(&query, &[&role, &database]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+fn preamble_of(head: &str) -> String {
+    // Users can upload any file as a backup, but text has no zero bytes.
+    head.split(PREAMBLE_END).next().unwrap_or_default().replace('\0', "")
 }
 
 /// The statements that precede the renaming of the live database, and of a database that has all its settings.

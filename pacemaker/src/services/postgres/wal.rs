@@ -103,6 +103,12 @@ impl WalReader {
         query(&self.client, create, &[&SLOT]).await.map(drop)
     }
 
+    /// Makes the server keep its log from now on, until this session ends.
+    pub(crate) async fn retain_for_session(&self) -> io::Result<()> {
+        let create = "SELECT pg_create_physical_replication_slot('paasmaker_copy_' || pg_backend_pid(), true, true)";
+        self.row(create).await.map(drop)
+    }
+
     /// Lets the server delete all of its old log.
     pub(crate) async fn release(&self) -> io::Result<()> {
         let release = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";

@@ -154,6 +154,7 @@ pub(super) fn instance_of(
         standalone: spec.standalone && application.serves.is_none(),
         is_server: application.serves.is_some(),
         is_observed: pacemaker_core::lookups::plans::is_observed(state, &version.spec),
+        copies: None,
         refuses_debugger: refuses_debugger(state, TypeRef { application, version, spec }),
         // Before protocol version 3, only managed servers ran without a lease.
         exclusive: needs_lease(state, version, spec) && application.serves.is_none(),

@@ -10,6 +10,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::isolation::Confinement;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
+use common::server_copies::CopyAccess;
 use pacemaker_core::command::{Rejection, RejectionCode};
 use pacemaker_core::lookups::confinement;
 use pacemaker_core::lookups::credentials::{self, all_credentials};
@@ -17,6 +18,7 @@ use pacemaker_core::lookups::suitable_nodes::{check_isolation, suits};
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
 use pacemaker_core::{State, services};
 
+use crate::data::server_copies::CopyHost;
 use crate::instances::assignment::commands::command_instance;
 use crate::instances::assignment::{self, PlacedInstance};
 use crate::toolchains::servers;
@@ -185,6 +187,43 @@ pub fn one_off_reader(
     assigned.env.clear();
     assigned.secrets.clear();
     assigned.cron_key = None;
+    Ok((node, assigned))
+}
+
+/// An instance of a managed PostgreSQL for work on its copies. Unless it works on their files, it has neither the
+/// server's data nor its password.
+///
+/// # Errors
+/// If the node cannot run it.
+pub fn one_off_for_copies(
+    state: &State,
+    host: CopyHost,
+    access: CopyAccess,
+    id: InstanceId,
+) -> Result<(NodeId, AssignedInstance), Rejection> {
+    let application = state.find_application(host.server)?;
+    let purpose = ClientPurpose::FilesOn(host.node);
+    let mut version = with_client_services(state, application, runnable_version(application)?, purpose);
+    version.pin_to_data_node(Some(assignment::key_of(state, Some(host.node))));
+
+    // A client can run any program, so it is confined like the application that the server belongs to.
+    let confinement = match (access, &application.serves) {
+        (CopyAccess::Sockets, Some(served)) => {
+            let owner = state.find_application(served.application)?;
+            confinement::confinement(state, owner, runnable_version(owner)?)
+        }
+        _ => Confinement::NONE,
+    };
+
+    let release = ReleaseRef { application, version: &version, confinement };
+    let (node, mut assigned) = one_off_of(state, release, None, id, &[])?;
+    assigned.copies = Some(access);
+    if !matches!(access, CopyAccess::Files { .. }) {
+        assigned.directories.clear();
+        assigned.services.clear();
+        assigned.env.clear();
+        assigned.secrets.clear();
+    }
     Ok((node, assigned))
 }
 

@@ -81,6 +81,7 @@ pub fn task(
         is_server: false,
         is_observed: false,
         refuses_debugger: false,
+        copies: None,
         exclusive: false,
         home: Some(HOME.to_owned()),
         logs: None,

@@ -19,6 +19,7 @@ use pacemaker_core::lookups::managed_servers::{self, ServerState};
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::lookups::suitable_nodes::node_has_capability;
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
+use pacemaker_core::records::backups::orders::ExchangeStage;
 use pacemaker_core::routes::table::serving_instances;
 use serde_json::{Value, json};
 
@@ -264,6 +265,9 @@ fn service_peer(
     let server_state = state_of(provider, &provided_name);
     let replication = state.server_of(provider, &provided_name).and_then(|server| server.replication.as_deref());
 
+    let exchange = state.applications().get(&provider).and_then(|provider| provider.exchange_stage(&provided_name));
+    let is_exchanged = exchange == Some(ExchangeStage::Holding);
+
     let node_address = state.node_summary(node)?.address;
     let fails_over = fails_over(credentials.reveal());
     let local_port = match server_state {
@@ -293,7 +297,7 @@ fn service_peer(
         port,
         targets,
         fails_over,
-        is_held: replication.is_some_and(|record| record.holds_clients),
+        is_held: is_exchanged || replication.is_some_and(|record| record.holds_clients),
         local_port,
         ..Peer::default()
     })

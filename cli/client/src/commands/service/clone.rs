@@ -1,4 +1,4 @@
-//! `pm service clone`: backs up one application's service, and restores that into another application.
+//! `pm service clone`: gives an application the data of another application's service.
 
 use clap::Args;
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};

@@ -7,7 +7,7 @@ use common::id::ServiceName;
 use serde_json::json;
 
 use super::orders::ApplicationService;
-use super::replace::DataSource;
+use super::replace::{DataSource, describe_source};
 use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -21,10 +21,11 @@ pub(super) async fn create(connection: &Connection, source: DataSource<'_>, name
     let application_argument = application_argument(application);
     connection.print(&json!({ "backup": backup, "copy": name }), |_| {
         format!(
-            "Restored backup {backup} of `{}` as the copy `{name}`, which is kept for a week. \
+            "Restored {} of `{}` as the copy `{name}`, which is kept for a week. \
              The live data has not changed.\n\
              `pm service shell {application_argument} {name}` opens the copy, and \
              `pm service restore {application_argument} --swap {name}` makes it live.",
+            describe_source(backup),
             service.name
         )
     })

@@ -48,8 +48,8 @@ pub(super) struct DataSource<'a> {
 
 /// The result of a restore.
 pub(super) struct RestoreOutcome {
-    /// The number of the backup that was restored.
-    pub(super) backup: u64,
+    /// The number of the backup that was restored; none if the data was read from an archive or a server.
+    pub(super) backup: Option<u64>,
     /// The service as it is afterwards.
     service: ServiceView,
     /// The commands that bring back the replaced data.
@@ -114,11 +114,11 @@ impl DataSource<'_> {
         let (after, next_steps) = restore_with_next_steps(connection, target, &request, action)
             .await
             .map_err(|error| suggest_exact_data(error, self.moment))?;
-        Ok(RestoreOutcome { backup, service: after, next_steps })
+        Ok(RestoreOutcome { backup: Some(backup), service: after, next_steps })
     }
 }
 
-/// Starts and follows the job that makes a backup and restores it.
+/// Starts and follows the job that restores the data of a time or of another service.
 async fn run_job(
     connection: &Connection,
     target: RestoreTarget<'_>,
@@ -135,7 +135,7 @@ async fn run_job(
 
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
     let view = follow(connection, job, action).await?;
-    let backup = view.story.backup.unwrap_or_default();
+    let backup = view.story.backup;
 
     // The job has ended, so this only fetches the service.
     let after = wait_until(connection, ServiceRef::new(id, target.service), action, |_| true).await?;
@@ -151,13 +151,13 @@ fn suggest_exact_data(error: CommandError, moment: Moment) -> CommandError {
     error.next(format!("then name the data for `pm service restore` with `{}`", moment.flag()))
 }
 
-/// Replaces the data of a service, and prints the result. `message` receives the number of the restored backup, and
+/// Replaces the data of a service, and prints the result. `message` receives a name for the restored data, and
 /// returns the first words of the printed sentence.
 pub(super) async fn replace(
     connection: &Connection,
     target: &ApplicationService,
     source: DataSource<'_>,
-    message: impl FnOnce(u64) -> String,
+    message: impl FnOnce(String) -> String,
 ) -> CommandResult {
     let ApplicationService { application, service } = target;
     let action = format!("restore a service of `{}`", application.name);
@@ -168,11 +168,21 @@ pub(super) async fn replace(
     let replaced = replaced_data_backup(&after).filter(|number| Some(*number) != replaced_data_backup(service));
     let result = json!({ "backup": backup, "replaced": replaced, "at": restored_data(&after).map(|data| data.at) });
     connection.print(&result, |_| {
-        let summary =
-            format!("{} into `{}` of `{}`.{}", message(backup), service.name, application.name, describe_time(&after));
+        let summary = format!(
+            "{} into `{}` of `{}`.{}",
+            message(describe_source(backup)),
+            service.name,
+            application.name,
+            describe_time(&after)
+        );
         let sentences: Vec<String> = once(summary).chain(next_steps.iter().map(describe_next_step)).collect();
         sentences.join(" ")
     })
+}
+
+/// The data that was restored, such as `backup 3`.
+pub(super) fn describe_source(backup: Option<u64>) -> String {
+    backup.map_or_else(|| "the archive".to_owned(), |number| format!("backup {number}"))
 }
 
 /// The number of the backup that has the most recently replaced data.

@@ -118,9 +118,9 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
 
-    let message = |backup| match &chosen.copy {
+    let message = |source| match &chosen.copy {
         Some(copy) => format!("Swapped the copy `{copy}`"),
-        None => format!("Restored backup {backup}"),
+        None => format!("Restored {source}"),
     };
     replace(connection, &destination, source, message).await
 }

@@ -10,7 +10,8 @@ use host::blocking;
 use tokio_postgres::Client;
 
 use super::member::{Member, log};
-use crate::runtimes::server::conversion::{REINDEX_SCRIPT, SESSION_OPTIONS};
+use crate::runtimes::server::conversion::REINDEX_SCRIPT;
+use crate::runtimes::server::dump::SCRIPT_OPTIONS;
 use crate::runtimes::server::postgres::{major_of_data, program_for};
 use crate::runtimes::server::{input, run};
 
@@ -45,7 +46,7 @@ async fn rebuild(member: &Member, database: &str) -> io::Result<()> {
         .env("PGPASSWORD", member.settings.password.reveal())
         .env("PGDATABASE", database)
         // The standby may be gone. Clients are not let in before the standby has this work.
-        .env("PGOPTIONS", format!("{SESSION_OPTIONS} -c synchronous_commit=local"))
+        .env("PGOPTIONS", format!("{SCRIPT_OPTIONS} -c synchronous_commit=local"))
         .stdin(input(REINDEX_SCRIPT)?);
     blocking(move || run(&mut psql)).await
 }

@@ -3,17 +3,17 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use common::replication::Lineage;
 use common::wal_archive::position;
 use host::{blocking, remove_if_present, sync_directory};
 
 use super::member::{FORCED_FILE, Member, log, standby_signal};
-use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data, program_for};
+use crate::runtimes::server::postgres::{CONTROL_FILE, LIVE_DIRECTORY, control_field, tool_command};
 
-/// The control file in a data directory.
-pub(super) const CONTROL_FILE: &str = "global/pg_control";
+/// The file that says that a standby's primary may have got other data on purpose.
+pub(super) const SUPERSEDED_FILE: &str = "superseded";
 /// The line of the control file that identifies a database and all its copies.
 const SYSTEM_IDENTIFIER_LABEL: &str = "Database system identifier:";
 /// The most bytes between the start of a checkpoint's record and the next record, with the header of a page.
@@ -38,7 +38,8 @@ enum Divergence {
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
     let data = &member.settings.data;
     let live = member.live_dir();
-    let is_foreign = may_be_foreign(&live, &successor.system);
+    let is_superseded = data.join(SUPERSEDED_FILE).exists() && standby_signal(&live).exists();
+    let is_foreign = !is_superseded && may_be_foreign(&live, &successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE_DIRECTORY}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
@@ -76,7 +77,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
 }
 
 /// True if the data is of another database than `system`, or if it is a former primary's and cannot be checked.
-fn may_be_foreign(data: &Path, system: &str) -> bool {
+pub(super) fn may_be_foreign(data: &Path, system: &str) -> bool {
     if matches!(data.join(CONTROL_FILE).try_exists(), Ok(false)) {
         return false;
     }
@@ -89,24 +90,6 @@ fn may_be_foreign(data: &Path, system: &str) -> bool {
             !standby_signal(data).exists()
         }
     }
-}
-
-/// One of the programs of the data's version.
-fn tool_command(data: &Path, name: &str) -> io::Result<Command> {
-    let mut command = Command::new(program_for(major_of_data(data)?)?.with_file_name(name));
-    command.env_clear().stderr(Stdio::null());
-    Ok(command)
-}
-
-/// A value from the data's control file.
-pub(super) fn control_field(data: &Path, name: &str) -> io::Result<String> {
-    let output = tool_command(data, "pg_controldata")?.arg(data).stderr(Stdio::piped()).output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
-    value.ok_or_else(|| {
-        let cause = String::from_utf8_lossy(&output.stderr);
-        io::Error::other(format!("pg_controldata did not print `{name}` ({}) {}", output.status, cause.trim()))
-    })
 }
 
 fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {

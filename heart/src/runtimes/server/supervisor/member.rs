@@ -11,12 +11,14 @@ use common::replication::{NO_TIME_LIMITS, ServerDuty, ServerRole, ServerStage, S
 use common::time::Span;
 use host::{error_chain, remove_if_present, sync_directory, write_private};
 use parking_lot::Mutex;
+use rustix::fs::{FlockOperation, flock};
 use tokio::sync::watch;
 use tokio_postgres::{Client, NoTls};
 
 use super::choice::{PROVEN_FILE, SettingsChoice};
 use crate::machine::clock::BootTime;
 use crate::runtimes::server::ServerSettings;
+use crate::runtimes::server::pause::{self, PAUSE_POLL_INTERVAL};
 use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data};
 
 /// The file with the role, next to the data.
@@ -148,6 +150,27 @@ impl Member {
         if let Err(error) = checkpoint.await {
             log(&format!("could not shorten the restart with a checkpoint: {}", query_failed(error)));
         }
+    }
+
+    /// True while a task wants to exchange the data. A server that has a standby to watch does not let it.
+    pub(super) fn must_pause(&self) -> io::Result<bool> {
+        let is_alone = matches!(self.duty(), Some(ServerDuty::Single | ServerDuty::Alone(None)));
+        Ok(is_alone && pause::is_wanted(&self.settings.data)?)
+    }
+
+    /// Hands the lock of the data to a task that wants it, and returns with the lock. PostgreSQL must not be running.
+    pub(super) async fn wait_during_pause(&self) -> io::Result<()> {
+        let Some(lock) = &self.settings.lock else {
+            return Ok(());
+        };
+        while self.must_pause()? {
+            flock(lock, FlockOperation::Unlock)?;
+            host::delay(PAUSE_POLL_INTERVAL).await;
+        }
+        while !pause::try_lock(lock, FlockOperation::NonBlockingLockExclusive)? {
+            host::delay(PAUSE_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     pub(super) fn is_forced(&self) -> bool {

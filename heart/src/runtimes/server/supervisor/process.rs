@@ -55,6 +55,7 @@ impl Postgres {
         }
 
         if self.child.is_none() {
+            member.wait_during_pause().await?;
             settings::prepare_start(member)?;
             configure(member, mode)?;
             let (addresses, port) = match mode {

@@ -15,7 +15,9 @@ use std::{env, fs, io};
 
 use common::assignment::AssignedInstance;
 use common::manifest::service::settings::{AssignedSettings, SETTINGS_VARIABLE, SHARED_BUFFERS, SettingsProgress};
-use common::replication::{FAILURE_SETTING, Partner, REVISION_SETTING, ServerDuty, ServerStatus, SupervisorRequest};
+use common::replication::{
+    CAN_PAUSE_SETTING, FAILURE_SETTING, Partner, REVISION_SETTING, ServerDuty, ServerStatus, SupervisorRequest,
+};
 use common::size::ByteSize;
 use host::{blocking, remove_if_present, write_private};
 use node::supervisor::call;
@@ -23,10 +25,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::choice::PROVEN_FILE;
-use super::former::{CONTROL_FILE, control_field};
 use super::member::{Member, log, standby_signal};
 use crate::machine::directories::WorkDirectory;
-use crate::runtimes::server::{machine_memory, postgres};
+use crate::runtimes::server::machine_memory;
+use crate::runtimes::server::postgres::{self, CONTROL_FILE, control_field};
 
 /// The file with the settings in PostgreSQL's notation, next to the data.
 pub(super) const CONFIGURATION_FILE: &str = "settings.conf";
@@ -35,7 +37,7 @@ pub(super) const CONFIGURATION_FILE: &str = "settings.conf";
 const ASSIGNED_LINK: &str = "settings";
 /// The line of the control file with the `max_connections` that the replayed log needs.
 const CONNECTIONS_LABEL: &str = "max_connections setting:";
-/// The time between two looks at the link.
+/// The time between two looks at the link, and for a task that needs a pause.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest time between two reads of a standby's control file, each of which runs a program.
 const CONTROL_INTERVAL: Duration = Duration::from_secs(3);
@@ -80,7 +82,7 @@ pub(super) fn go_back(member: &Member, error: &io::Error) -> bool {
     went_back
 }
 
-/// Applies new settings to the running PostgreSQL. Returns when they need a restart.
+/// Applies new settings to the running PostgreSQL. Returns when they need a restart, or a task needs a pause.
 pub(super) async fn until_restart_is_due(member: &Member) {
     let mut control_file = ControlFileWatch { modified: None, read_at: Instant::now() };
     let mut last_error = None;
@@ -104,6 +106,10 @@ pub(super) async fn until_restart_is_due(member: &Member) {
 async fn update(member: &Member, control_file: &mut ControlFileWatch) -> io::Result<bool> {
     if member.choice.lock().process().is_none() || !member.accepts_connections() {
         return Ok(false);
+    }
+    if member.must_pause()? {
+        log("restarting with other data");
+        return Ok(true);
     }
     store_proven(member)?;
     control_file.update(member).await?;
@@ -214,6 +220,7 @@ fn write_configuration(member: &Member) -> io::Result<()> {
     let mut values = postgres::default_settings(&member.settings);
     values.extend(choice.effective_values());
     values.insert(REVISION_SETTING.to_owned(), choice.revision().to_string());
+    values.insert(CAN_PAUSE_SETTING.to_owned(), "on".to_owned());
     values.insert(FAILURE_SETTING.to_owned(), choice.failure().unwrap_or_default().to_owned());
 
     let lines: Vec<String> = values.iter().map(|(name, value)| format!("{name} = '{}'\n", escape(value))).collect();

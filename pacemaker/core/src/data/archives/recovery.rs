@@ -57,21 +57,7 @@ impl LogCommand for OrderRecovery {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let service = &self.service;
         let to = self.to;
-        let now = change.now();
-        let archive = archive_view(change.state, self.application, service, now)?;
-
-        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
-        if let Some(reason) = archive.unavailable {
-            return refuse(reason);
-        }
-        if to > now {
-            return refuse(format!("{to} is in the future: the cluster's time is {now}"));
-        }
-        if !archive.windows.iter().any(|window| window.contains(to)) {
-            return refuse(format!(
-                "the archive of `{service}` does not contain {to}: `pm service show` lists the times that it has"
-            ));
-        }
+        self.check_archived(change.state, change.now())?;
 
         let backups = copies::backups_of(change.state, self.application, service);
         match backups.and_then(|backups| backups.archive.pending_recovery()) {
@@ -90,6 +76,29 @@ impl LogCommand for OrderRecovery {
         }
         begin_data_job(change, JobKind::Restore, self.application, service, None);
         Ok(Outcome::Done)
+    }
+}
+
+impl OrderRecovery {
+    /// Refuses a time that the archive does not have.
+    pub(crate) fn check_archived(&self, state: &State, now: Timestamp) -> Result<(), Rejection> {
+        let service = &self.service;
+        let to = self.to;
+        let archive = archive_view(state, self.application, service, now)?;
+
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+        if let Some(reason) = archive.unavailable {
+            return refuse(reason);
+        }
+        if to > now {
+            return refuse(format!("{to} is in the future: the cluster's time is {now}"));
+        }
+        if !archive.windows.iter().any(|window| window.contains(to)) {
+            return refuse(format!(
+                "the archive of `{service}` does not contain {to}: `pm service show` lists the times that it has"
+            ));
+        }
+        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ use crate::data::backups::{self, stored_backup};
 use crate::limits::COPIES_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::{copies, data_owners, losses, service_kinds};
+use crate::records::backups::Backup;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -36,6 +37,13 @@ impl LogCommand for CopyBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        self.order(change, None)
+    }
+}
+
+impl CopyBackup {
+    /// Orders the copy. An `unlisted` source takes the place of the backup.
+    pub(crate) fn order(&self, change: &mut Transition<'_>, unlisted: Option<Backup>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let service = &self.service;
         let application = state.find_application(self.application)?;
@@ -44,18 +52,17 @@ impl LogCommand for CopyBackup {
         losses::check_not_lost(state, application, service)?;
         self.check_possible(state)?;
 
-        let order = BackupOrder::new(OrderKind::Copy {
-            source: stored_backup(state, self.application, service, self.backup)?,
-            name: self.name.clone(),
-        });
+        let source = match unlisted {
+            Some(source) => source,
+            None => stored_backup(state, self.application, service, self.backup)?,
+        };
+        let order = BackupOrder::new(OrderKind::Copy { source, name: self.name.clone() });
         if application.is_new_order(service, &order)? {
             backups::submit_order(change, self.application, service, order);
         }
         Ok(Outcome::Done)
     }
-}
 
-impl CopyBackup {
     /// Refuses a copy that cannot be made. A copy is opened like a service, so no service or copy may have its name.
     pub(crate) fn check_possible(&self, state: &State) -> Result<(), Rejection> {
         let name = &self.name;

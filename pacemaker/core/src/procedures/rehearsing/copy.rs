@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::definitions::Stopped;
-use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::job::{JobKind, StepName};
 
@@ -172,7 +171,7 @@ pub(super) fn restore_next(change: &mut Transition<'_>, work: &mut RunningRehear
     } else {
         // The archive is replayed straight into the copy, so the original gets no backup that it did not ask for.
         backups::check_restorable(change.state, copy, &service)?;
-        let archive = Backup::new(at, PackageReference::empty(), BackupLocation::Archive);
+        let archive = Backup::unlisted(at, BackupLocation::Archive);
         backups::submit_order(change, id, &service, BackupOrder::restore(archive));
     }
 

@@ -15,7 +15,7 @@ use common::settings::Settings;
 use common::time::Span;
 
 use crate::records::applications::{Application, HoldStage, RestoreHold, Version};
-use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
+use crate::records::backups::orders::{BackupOrder, ExchangeStage, OrderKind, OrderStage};
 use crate::records::definitions::{Code, Definition, DefinitionUndo};
 use crate::records::health::{InstallerCheck, PageCheck};
 use crate::records::outcome::{Rejection, RejectionCode};
@@ -122,6 +122,16 @@ impl Application {
     /// True while a restore or a move needs the application stopped.
     pub(crate) fn has_holding_order(&self) -> bool {
         self.orders().any(|order| order.stage == Some(OrderStage::Holding))
+    }
+
+    /// The stage of the exchange of files on the server of a service, if one is in progress.
+    pub fn exchange_stage(&self, service: &ServiceName) -> Option<ExchangeStage> {
+        self.backups.get(service)?.wanted.as_ref()?.exchange
+    }
+
+    /// True while requests wait, because a database of the application is getting other files.
+    pub(crate) fn awaits_exchange(&self) -> bool {
+        self.orders().any(|order| order.exchange == Some(ExchangeStage::Holding))
     }
 
     /// The standby of this managed server, if one is wanted.

@@ -22,6 +22,8 @@ pub struct BackupOrder {
     pub set: Option<BackupSet>,
     /// The stage of a restore or a move; none while it copies.
     pub stage: Option<OrderStage>,
+    /// The stage of a restore that exchanges the files of a managed PostgreSQL.
+    pub exchange: Option<ExchangeStage>,
 }
 
 /// The actions of orders.
@@ -67,10 +69,19 @@ pub enum OrderStage {
     Holding,
 }
 
+/// The stages of an exchange of a server's files, which is a part of the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExchangeStage {
+    /// The standby is dropped, and stops.
+    Unpaired,
+    /// In addition, requests and new connections wait.
+    Holding,
+}
+
 impl BackupOrder {
     /// An order that has no number yet.
     pub const fn new(kind: OrderKind) -> Self {
-        Self { order: 0, kind, requested_by: None, set: None, stage: None }
+        Self { order: 0, kind, requested_by: None, set: None, stage: None, exchange: None }
     }
 
     /// An order for an ordinary backup, with this number.
@@ -179,6 +190,7 @@ struct StoredOrder {
     by: Option<String>,
     set: Option<BackupSet>,
     stage: Option<OrderStage>,
+    exchange: Option<ExchangeStage>,
     server_order: Option<u64>,
 }
 
@@ -195,14 +207,27 @@ impl From<StoredOrder> for BackupOrder {
             },
         };
 
-        Self { order: stored.order, kind, requested_by: stored.by, set: stored.set, stage: stored.stage }
+        Self {
+            order: stored.order,
+            kind,
+            requested_by: stored.by,
+            set: stored.set,
+            stage: stored.stage,
+            exchange: stored.exchange,
+        }
     }
 }
 
 impl From<BackupOrder> for StoredOrder {
     fn from(order: BackupOrder) -> Self {
-        let mut stored =
-            Self { order: order.order, by: order.requested_by, set: order.set, stage: order.stage, ..Self::default() };
+        let mut stored = Self {
+            order: order.order,
+            by: order.requested_by,
+            set: order.set,
+            stage: order.stage,
+            exchange: order.exchange,
+            ..Self::default()
+        };
 
         match order.kind {
             OrderKind::BackUp(occasion) => stored.occasion = occasion,

@@ -128,7 +128,7 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 11] = [
+    const NEW_COMMANDS: [&str; 12] = [
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",
@@ -138,6 +138,7 @@ mod gate {
         "RestartServer",
         "RollbackTo",
         "StartBaseline",
+        "StepExchange",
         "StepReleaseBackup",
         "StopWorkers",
     ];

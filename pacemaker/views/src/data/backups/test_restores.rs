@@ -4,7 +4,6 @@
 //! and a full test follows once a week. The end of an archive is tested after a full test of a backup.
 
 use common::api::backups::{TestDepth, TestRestore};
-use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::database;
 use common::time::{Span, Timestamp};
@@ -73,7 +72,7 @@ fn untested_archive(backups: &Backups, now: Timestamp) -> Option<Backup> {
 
     is_due.then(|| Backup {
         restored_size: newest.and_then(|backup| backup.restored_size),
-        ..Backup::new(chain.until(), PackageReference::empty(), BackupLocation::Archive)
+        ..Backup::unlisted(chain.until(), BackupLocation::Archive)
     })
 }
 

@@ -166,6 +166,10 @@ impl Pair<'_> {
             if !record.is_wanted {
                 return Some(ServerDuty::Single);
             }
+            // The primary exchanges its files only once it has no standby to watch.
+            if self.is_exchanging() && self.has_standby_stopped() {
+                return Some(ServerDuty::Alone(None));
+            }
             let standby = record.standby.and_then(|standby| self.partner(standby));
             return match record.phase {
                 StandbyPhase::Joining => Some(ServerDuty::Alone(standby)),
@@ -173,6 +177,9 @@ impl Pair<'_> {
             };
         }
 
+        if self.is_exchanging() {
+            return Some(ServerDuty::Halted);
+        }
         let primary = self.partner(self.primary)?;
         if record.standby == Some(node) {
             return Some(ServerDuty::Standby(primary));
@@ -182,7 +189,25 @@ impl Pair<'_> {
         (self.stage(self.primary) == Some(needed_stage)).then_some(ServerDuty::Retired(primary))
     }
 
+    /// True while a restore gives the primary other files.
+    fn is_exchanging(&self) -> bool {
+        let Some(served) = &self.server.serves else {
+            return false;
+        };
+        let owner = self.state.applications().get(&served.application);
+        owner.is_some_and(|owner| owner.exchange_stage(&served.service).is_some())
+    }
+
+    /// True if the standby has stopped its PostgreSQL, or does not respond.
+    fn has_standby_stopped(&self) -> bool {
+        let status = self.record.standby.and_then(|standby| self.reports.status(standby));
+        status.is_none_or(|status| status.epoch == self.record.epoch && status.stage == ServerStage::Waiting)
+    }
+
     fn next_step(&self) -> Option<ReplicationStep> {
+        if self.is_exchanging() {
+            return self.release_step();
+        }
         if let Some((node, status)) = self.newer_server() {
             return status.is_primary.then_some(ReplicationStep::Adopt(node, status.epoch));
         }

@@ -12,9 +12,10 @@ use std::process::{Command, Stdio};
 
 use common::wal_archive::{MARKER_PREFIX, position};
 use jiff::civil::DateTime;
+use tempfile::TempDir;
 
 /// The length of a segment's name, and the timeline at its beginning.
-const SEGMENT_DIGITS: usize = 24;
+pub(in crate::runtimes::server) const SEGMENT_DIGITS: usize = 24;
 const FIRST_TIMELINE: &str = "00000001";
 
 /// A record that concerns the database with an OID.
@@ -28,9 +29,9 @@ enum Event {
     },
 }
 
-/// The position of the last commit up to a time at which the live database existed. None if the log has no later
-/// commit, which the server will report.
-pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
+/// The position of the last commit up to a time at which the live database existed, or 0 if the log has none. None if
+/// the log has no later commit.
+pub(in crate::runtimes::server) fn stop_position(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
     let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
     let log = Log::open(program, data)?;
     let Some(mut stop) = log.last_commit_before(|_, at| at > time)? else {
@@ -52,12 +53,15 @@ pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Opt
         stop = log.last_commit_before(|position, _| position > beginning)?.unwrap_or(stop);
     }
 
-    // Before the end of the base backup, the files are not consistent.
+    Ok(Some(stop))
+}
+
+/// The position at which the base backup has ended. Before it, the files are not consistent.
+pub(in crate::runtimes::server) fn consistent_position(program: &Path, data: &Path) -> io::Result<Option<u64>> {
     let label = fs::read_to_string(data.join("backup_label"))?;
     let is_this_backup = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
-    let consistent =
-        log.find("--rmgr=XLOG", |record| record.text.strip_prefix("BACKUP_END ").is_some_and(is_this_backup))?;
-    Ok(consistent.map(|consistent| stop.max(consistent)))
+    let is_its_end = |record: &Record<'_>| record.text.strip_prefix("BACKUP_END ").is_some_and(is_this_backup);
+    Log::open(program, data)?.find("--rmgr=XLOG", is_its_end)
 }
 
 /// The transaction that has dropped the live database, unless another database has replaced it since.
@@ -97,14 +101,14 @@ struct Log {
     program: PathBuf,
     /// The first and the last segment.
     range: Vec<PathBuf>,
+    _links: TempDir,
 }
 
 impl Log {
     /// `pg_waldump` cannot follow a failover, so it gets links that put the newest version of each segment into one
     /// timeline.
     fn open(server: &Path, data: &Path) -> io::Result<Self> {
-        let links = data.with_extension("log");
-        fs::create_dir(&links)?;
+        let links = tempfile::tempdir()?;
 
         let mut segments: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
         for entry in fs::read_dir(data.join("pg_wal"))? {
@@ -112,7 +116,7 @@ impl Log {
             let mut name = entry.file_name().display().to_string();
             if name.len() == SEGMENT_DIGITS && name.is_ascii() {
                 name.replace_range(..FIRST_TIMELINE.len(), FIRST_TIMELINE);
-                let newest = segments.entry(links.join(name)).or_default();
+                let newest = segments.entry(links.path().join(name)).or_default();
                 if entry.path().file_name() > newest.file_name() {
                     *newest = entry.path();
                 }
@@ -123,7 +127,8 @@ impl Log {
             symlink(segment, link)?;
         }
         let ends = [segments.keys().next(), segments.keys().next_back()];
-        Ok(Self { program: server.with_file_name("pg_waldump"), range: ends.into_iter().flatten().cloned().collect() })
+        let range = ends.into_iter().flatten().cloned().collect();
+        Ok(Self { program: server.with_file_name("pg_waldump"), range, _links: links })
     }
 
     /// The position of the commit that precedes the first late commit, or 0. None if no commit is late.

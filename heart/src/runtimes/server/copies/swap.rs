@@ -1,0 +1,97 @@
+//! Makes a copy live: prepares it while production runs, and then exchanges the two data directories atomically.
+//!
+//! The copy gets a file that names the swap, so the live data itself says whether the exchange has happened. Whenever
+//! this process is killed, the live data is the old data or the new data, whole.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::server_copies::{CopyReport, FileSwap, SideDatabase};
+use host::{directory_size, remove_if_present, sync_directory, write_private};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::files::leave_room;
+use super::places::{LockedCopy, Places, SWAP_FILE};
+use super::recovery::LOCK_OUT_SCRIPT;
+use super::{read_script, run_script};
+use crate::runtimes::server::conversion::convert;
+use crate::runtimes::server::pause::Pause;
+use crate::runtimes::server::postgres::major_of_data;
+use crate::runtimes::server::side_server::{Clients, SideServer};
+
+/// The files in which an administrator may have changed the settings of the live server.
+const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf"];
+
+/// Gives a copy the place, the accounts, the version and the settings of the live server.
+pub(super) fn prepare(places: &Places, swap: FileSwap, database: &str) -> io::Result<()> {
+    let script = read_script()?;
+    let copy = places.lock(swap.from)?;
+    let data = leave_room(&copy)?;
+
+    // Nothing reads the slots of data that was live, so they would keep its log forever.
+    for slot in fs::read_dir(data.join("pg_replslot"))? {
+        remove_if_present(&slot?.path())?;
+    }
+    SideServer::start(&copy.server(&data, Clients::Administrator, Vec::new()))?.administer(|access| {
+        access.script("postgres", &format!("\\set owner {database}\n{LOCK_OUT_SCRIPT}"))?;
+        run_script(access, database, &script)
+    })?;
+
+    let live = places.live();
+    match_version(&copy, &data, major_of_data(&live)?)?;
+    for name in SETTINGS_FILES {
+        match fs::read(live.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            settings => write_private(&data.join(name), &settings?)?,
+        }
+    }
+
+    write_private(&data.join(SWAP_FILE), &serde_json::to_vec(&swap)?)?;
+    sync_directory(&data)
+}
+
+/// Upgrades a copy from before an upgrade of the live server.
+fn match_version(copy: &LockedCopy<'_>, data: &Path, major: u32) -> io::Result<()> {
+    let own_major = major_of_data(data)?;
+    if own_major == major {
+        return Ok(());
+    }
+    if own_major > major {
+        return Err(io::Error::other(format!(
+            "the data is from PostgreSQL {own_major}, but the server runs {major}: upgrade the server first"
+        )));
+    }
+
+    // `pg_upgrade` logs in with the administrator's password.
+    write_private(&data.join("pg_hba.conf"), b"local all all scram-sha-256\n")?;
+    let converted: PathBuf = copy.begin_replacement()?;
+    copy.fill(&converted, || {
+        copy.places.reserve(data).check(data, directory_size(data))?;
+        convert(&copy.places.settings, data, &converted, major)?;
+        Ok(rustix::fs::syncfs(File::open(&converted)?)?)
+    })?;
+
+    renameat_with(CWD, data, CWD, &converted, RenameFlags::EXCHANGE)?;
+    sync_directory(&data.join(".."))?;
+    remove_if_present(&converted)
+}
+
+/// Exchanges a prepared copy with the live data, unless an earlier attempt has done so.
+pub(super) fn exchange(places: &Places, swap: FileSwap) -> io::Result<CopyReport> {
+    if places.last_swap()? != Some(swap) {
+        let copy = places.lock(swap.from)?;
+        let data = copy.complete_path()?;
+        let prepared_for: FileSwap = serde_json::from_slice(&fs::read(data.join(SWAP_FILE))?)?;
+        if prepared_for != swap {
+            return Err(io::Error::other("the copy was not prepared for this swap"));
+        }
+
+        let _pause = Pause::begin(&places.settings.data)?;
+        renameat_with(CWD, places.live(), CWD, &data, RenameFlags::EXCHANGE)?;
+        sync_directory(&places.settings.data)?;
+        places.name_replaced_data()?;
+    }
+
+    Ok(CopyReport { bytes: directory_size(&places.own_path(SideDatabase::Kept(swap.keep))), contents: None })
+}

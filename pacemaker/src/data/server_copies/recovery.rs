@@ -1,0 +1,195 @@
+//! Makes a copy from files: from the base on the copy's node, from the archive, or from a running server.
+
+use std::io;
+
+use common::server_copies::{
+    BaseProgress, BaseStatus, CopyAccess, CopyPurpose, CopyReport, CopyTask, NewCopy, Recipient, Recovery,
+    RecoveryInput,
+};
+use common::time::Timestamp;
+use pacemaker_core::data::jobs::DueOrder;
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::backups::archives::Chain;
+use pacemaker_core::records::services::ServiceReference;
+use pacemaker_views::data::server_copies::{self, CopyHost};
+
+use super::{FILES, WantedCopy, needs_dump, no_input};
+use crate::data::BackupRunner;
+use crate::data::gzip::wrap_uncompressed;
+use crate::services::{Content, ServiceError, Transfer};
+
+/// The recovery of one copy.
+pub(super) struct FileRecovery<'a> {
+    pub(super) runner: &'a BackupRunner,
+    pub(super) due: &'a DueOrder,
+    pub(super) wanted: WantedCopy<'a>,
+    /// The service that the files are from.
+    pub(super) origin: ServiceReference,
+    /// The major version of the server that gets the copy.
+    pub(super) major: u32,
+}
+
+impl FileRecovery<'_> {
+    /// Makes the copy. Fails as `Unsupported` if the data must come as a dump.
+    pub(super) async fn run(&self, new: &NewCopy) -> io::Result<CopyReport> {
+        if matches!(self.wanted.source.place, BackupLocation::ServerOf(_)) {
+            return self.copy_running_server(new).await;
+        }
+
+        let time = self.wanted.source.at;
+        let chain = self.runner.chain_to(&self.origin, time).await?;
+        self.check_major(chain.major)?;
+        let new = &NewCopy { bytes: unpacked_bytes(&chain), ..new.clone() };
+
+        if let Some(base) = self.base(new.bytes).await
+            && let Some(report) = self.clone_base(new, base, &chain, time).await?
+        {
+            return Ok(report);
+        }
+        let recovery = self.recovery(new, &chain.database, RecoveryInput::Archive(time));
+        self.recover(FILES, recovery, self.runner.read_files(chain.files)).await
+    }
+
+    /// Copies the data that a server has now.
+    async fn copy_running_server(&self, new: &NewCopy) -> io::Result<CopyReport> {
+        let runner = self.runner;
+        let transfer = Transfer::new(self.origin.application, &self.origin.service, &runner.context)?;
+        let server = transfer.live_server().await?;
+        self.check_major(server.major().await?)?;
+        if server.has_unlogged_tables().await? {
+            return Err(needs_dump("the database has unlogged tables"));
+        }
+        let new = &NewCopy { bytes: server.bytes().await?, ..new.clone() };
+
+        if let Some(base) = self.base(new.bytes).await
+            && let Some(chain) = runner.chain_to_present(&self.origin).await
+            && let Some(report) = self.clone_base(new, base, &chain, chain.until()).await?
+        {
+            return Ok(report);
+        }
+
+        let reader = transfer.wal_reader().await?;
+        reader.retain_for_session().await?;
+        let (files, _) = reader.base().await?;
+        let recovery = self.recovery(new, server.database(), RecoveryInput::BaseBackup);
+        self.recover(FILES, recovery, wrap_uncompressed(files)).await
+    }
+
+    fn check_major(&self, major: u32) -> io::Result<()> {
+        if major == self.major {
+            return Ok(());
+        }
+        Err(needs_dump(format!("it is from PostgreSQL {major}, and the server runs {}", self.major)))
+    }
+
+    /// The origin's base on the node of the copy, if it has one or should get one.
+    async fn base(&self, bytes: u64) -> Option<Base> {
+        let origin = &self.origin;
+        let server =
+            self.runner.context.read(|state| server_copies::host_of(state, origin.application, &origin.service));
+        let host = CopyHost { node: self.wanted.host.node, ..server? };
+
+        let wanted_bytes = (self.wanted.purpose != CopyPurpose::Test).then_some(bytes);
+        let base = self.runner.find_base(host, wanted_bytes).await.unwrap_or_else(|error| {
+            tracing::info!(server = %host.server, node = %host.node, %error, "could not look for a base of a database");
+            None
+        })?;
+        self.runner.permits.bases.lock().insert((origin.clone(), host));
+        Some(base)
+    }
+
+    /// Clones the base as of a time. None if it is past that time, or does not work: it is only a cache.
+    async fn clone_base(
+        &self,
+        new: &NewCopy,
+        base: Base,
+        chain: &Chain,
+        time: Timestamp,
+    ) -> io::Result<Option<CopyReport>> {
+        let access = CopyAccess::Files { base_of: Some(base.host.server) };
+        let cloned = async {
+            let Some(progress) = self.runner.advance_base(&base, chain, time).await? else {
+                return Ok(None);
+            };
+            let recovery = self.recovery(new, &chain.database, RecoveryInput::Base(progress));
+            self.recover(access, recovery, no_input()).await.map(Some)
+        };
+
+        match cloned.await {
+            Err(error) if error.kind() != io::ErrorKind::Unsupported => {
+                let reason = ServiceError::from(error);
+                self.runner.log(self.due, &format!("could not use the base, so copying everything: {reason}")).await;
+                Ok(None)
+            }
+            cloned => cloned,
+        }
+    }
+
+    fn recovery(&self, new: &NewCopy, original: &str, input: RecoveryInput) -> Recovery {
+        let due = self.due;
+        let recipient = if self.origin.application == due.application && self.origin.service == due.service {
+            Recipient::Original
+        } else if self.runner.context.read(|state| server_copies::is_filling_preview(state, due.application)) {
+            Recipient::Preview
+        } else {
+            Recipient::Other
+        };
+        Recovery { new: new.clone(), major: self.major, original: original.to_owned(), input, recipient }
+    }
+
+    async fn recover(&self, access: CopyAccess, recovery: Recovery, files: Content) -> io::Result<CopyReport> {
+        self.runner.feed_task(self.wanted.host, access, &CopyTask::Recover(recovery), files).await?.parse()
+    }
+}
+
+/// The base of a server on a node.
+pub(super) struct Base {
+    host: CopyHost,
+    /// None if it does not exist yet.
+    progress: Option<BaseProgress>,
+}
+
+impl BackupRunner {
+    /// The base on a node, if there is one. If a user wants a copy of `wanted_bytes`, it may also be a new one.
+    pub(super) async fn find_base(&self, host: CopyHost, wanted_bytes: Option<u64>) -> io::Result<Option<Base>> {
+        let task = CopyTask::DescribeBase { wanted_bytes };
+        Ok(match self.feed_task(host, CopyAccess::Base, &task, no_input()).await?.parse()? {
+            BaseStatus::Unwanted => None,
+            BaseStatus::Wanted => Some(Base { host, progress: None }),
+            BaseStatus::Present(progress) => Some(Base { host, progress: Some(progress) }),
+        })
+    }
+
+    /// Replays a chain in a base up to a time. Returns its progress, or none if it is already past that time.
+    pub(super) async fn advance_base(
+        &self,
+        base: &Base,
+        chain: &Chain,
+        time: Timestamp,
+    ) -> io::Result<Option<BaseProgress>> {
+        let Some(first) = chain.files.first() else {
+            return Ok(None);
+        };
+        let to = BaseProgress { chain: first.content.digest.clone(), read_until: chain.until(), time };
+        match &base.progress {
+            Some(progress) if progress.time > time => return Ok(None),
+            Some(progress) if *progress == to => return Ok(Some(to)),
+            Some(_) | None => {}
+        }
+
+        let from = base.progress.clone().filter(|progress| progress.chain == to.chain);
+        let files = match &from {
+            // A large piece of log is split into files of the same time, so the last one that was read is repeated.
+            Some(from) => chain.files.iter().skip(1).filter(|file| file.at >= from.read_until).cloned().collect(),
+            None => chain.files.clone(),
+        };
+        let task = CopyTask::AdvanceBase { major: chain.major, from, to: to.clone() };
+        self.feed_task(base.host, CopyAccess::Base, &task, self.read_files(files)).await?;
+        Ok(Some(to))
+    }
+}
+
+/// The size of a chain's files when they are unpacked, as far as it is known.
+fn unpacked_bytes(chain: &Chain) -> u64 {
+    chain.files.iter().map(|file| file.restored_size.unwrap_or_default().max(file.content.size)).sum()
+}
