@@ -139,6 +139,7 @@ mod gate {
         "RollbackTo",
         "SealStoredSecrets",
         "StartBaseline",
+        "StepExchange",
         "StepReleaseBackup",
         "StopWorkers",
     ];
