@@ -128,7 +128,7 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 12] = [
+    const NEW_COMMANDS: [&str; 13] = [
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",
