@@ -141,6 +141,7 @@ fn check_capabilities(state: &State, spec: &VersionSpec, for_build: &[Capability
         Capability::Toolchains | Capability::OwnTools => "fetch toolchains",
         Capability::Dockerfiles => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
+        Capability::ServerCopies => "keep the copies of a database",
     };
     // A job can store this sentence, so old logs must get the old one.
     let needs = if capability == Capability::Dockerfiles && !state.supports(Feature::WithoutBuildah) {

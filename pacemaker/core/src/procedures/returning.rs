@@ -232,9 +232,9 @@ pub(super) fn advance_return(
             let replaced: BTreeMap<_, _> = work
                 .sources
                 .keys()
-                .filter_map(|service| Some((service.clone(), replaced_by(change.state, job, service)?)))
+                .filter_map(|service| Some((service.clone(), Some(replaced_by(change.state, job, service)?))))
                 .collect();
-            restore_together(change, id, &replaced)?;
+            restore_together(change, id, work.at, &replaced)?;
         }
         (ReturnStage::Defining | ReturnStage::DefiningStopped | ReturnStage::Recovering, failure) => {
             work.stage = ReturnStage::RevertingData;
