@@ -23,6 +23,9 @@ use super::ensure_contains;
 use super::servers::{Servers, System};
 use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
 
+/// The applications whose newest writes must come back from an archive.
+const ARCHIVED_ROWS: [Row; 2] = [Row::Plain, Row::Standby];
+
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Restore,
@@ -106,7 +109,23 @@ async fn restore(counter: &Counter) -> Result<()> {
     ensure_contains(&restored, &["pm job abort", "The data is from"])?;
     ensure!(!counter.has_all_up_to(before).await?.contains(&after), "nothing was restored");
     counter.acknowledged.replace(live);
-    run_suggested(&counter.computer, &restored, "pm service restore").await.map(drop)
+    run_suggested(&counter.computer, &restored, "pm service restore").await?;
+    await_new_archive(counter).await
+}
+
+/// Waits for the archive that restored data begins. Until the next restore, there must be no further hole.
+async fn await_new_archive(counter: &Counter) -> Result<()> {
+    if !ARCHIVED_ROWS.contains(&counter.row) {
+        return Ok(());
+    }
+
+    let is_open = |line: &str| line.contains("any time") && line.contains("since");
+    let output = eventually("the restored data is archived", async || {
+        counter.service("show").await.ok().filter(|output| output.lines().any(is_open))
+    })
+    .await?;
+    counter.archive_holes.set(output.matches("a hole").count());
+    Ok(())
 }
 
 async fn clone(counter: &Counter) -> Result<()> {
@@ -161,13 +180,13 @@ async fn drain(servers: &Servers, counters: &[Counter]) -> Result<()> {
 
 /// Writes what only the archive of a PostgreSQL will have. For `Network`, the backup stays the newer copy.
 async fn write_to_archive(counter: &Counter) -> Result<()> {
-    if ![Row::Plain, Row::Standby].contains(&counter.row) {
+    if !ARCHIVED_ROWS.contains(&counter.row) {
         return Ok(());
     }
 
     counter.write().await?;
     let output = counter.service("show").await?;
-    ensure!(!output.contains("a hole"), "{output}");
+    ensure!(output.matches("a hole").count() <= counter.archive_holes.get(), "{output}");
 
     let written_at = Some(wall_clock());
     let last = counter.write().await?;
@@ -221,7 +240,8 @@ async fn lose_machine(servers: &Servers, counters: &[Counter]) -> Result<()> {
             _ => "restore",
         };
         let words = format!("pm service {verb} {}", counter.target);
-        run_suggested(&counter.computer, &removed, &words).await.map(drop)
+        run_suggested(&counter.computer, &removed, &words).await?;
+        await_new_archive(counter).await
     })
     .await
 }

@@ -51,11 +51,14 @@ impl Snapshot {
         let restore = ["service", "restore", "shop", "--to", &time, "--yes", "--format=json"];
         let restored: serde_json::Value = dev.pm(&restore).await?.success()?.json()?;
         assert!(self.is_live(url).await, "the rows of {time}");
-        // Otherwise, each base backup would be larger than the one before.
+        assert!(restored["backup"].is_null(), "a recovery makes no backup: {restored}");
+
+        // Otherwise, each round would leave another server on the disk.
         let replaced = restored["replaced"].to_string();
         let delete = ["service", "backup", "shop", "--delete", &replaced, "--yes"];
         dev.pm(&delete).await?.success()?;
-        Ok(())
+        // The restored data begins a new archive.
+        wait_for_archive(dev).await
     }
 }
 
@@ -64,7 +67,7 @@ pub(super) async fn archive(dev: &DevProcess) -> Result<ArchiveView> {
     Ok(dev.client()?.get(&ARCHIVE, names, &NoQuery {}).await?)
 }
 
-pub(super) async fn wait_for_archive(dev: &DevProcess) -> Result<()> {
+pub(crate) async fn wait_for_archive(dev: &DevProcess) -> Result<()> {
     eventually("the archive has begun", || async {
         let last = archive(dev).await.ok()?.windows.pop()?;
         last.is_open.then_some(())
@@ -103,6 +106,7 @@ async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> 
         let restore = ["service", "restore", "shop", "--backup", &number, "--yes"];
         dev.pm(&restore).await?.success()?;
         assert!(snapshot.is_live(url).await, "after {kills} deaths");
+        wait_for_archive(dev).await?;
     }
 }
 
@@ -165,11 +169,13 @@ mod gate {
         dev.pm(&swap).await?.success()?;
         assert!(second.is_live(&url).await);
 
+        // Each swap has closed an archive, and begun another.
+        wait_for_archive(&dev).await?;
         let early = ["service", "restore", "shop", "--to", "2020-01-01 14:05"];
         let refused = dev.pm(&early).await?.failure()?.stderr;
-        assert!(refused.contains("choose a time since"), "{refused}");
+        assert!(refused.contains("choose a time") && refused.contains("since"), "{refused}");
         let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
-        assert!(output.stdout.contains("any time since"), "{}", output.stdout);
+        assert!(output.stdout.contains("any time") && output.stdout.contains(", or since"), "{}", output.stdout);
 
         dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
         dev.mark_passed();

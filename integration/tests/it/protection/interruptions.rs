@@ -1,6 +1,9 @@
 //! Jobs with several stages finish although their client, and then the leader, is killed at any step. Other commands
 //! can be repeated.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use anyhow::{Context as _, Result, ensure};
 use common::api::network::TRIAL_APPLICATION;
 use common::id::JobId;
@@ -11,6 +14,7 @@ use testing::{need, require};
 
 use super::points::shop_with_files;
 use super::{attempt, jobs, protect, run, shop_with_data};
+use crate::databases::recovery::wait_for_archive;
 use crate::needs::write;
 use crate::support::{body, deploy, pm_line};
 
@@ -34,16 +38,47 @@ async fn kill_client(dev: &DevProcess, line: &str, step: StepName) -> Result<Job
 /// Kills `pm` at a step of its job, and then the cluster. The job must still succeed.
 async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<()> {
     let job = kill_client(dev, line, step).await?;
+    kill_cluster(dev, job).await.with_context(|| format!("{line} at {step:?}"))
+}
 
+/// The names of the complete copies and of the replaced data in a server's directory for copies.
+fn complete_copies(directory: &Path) -> BTreeSet<String> {
+    // The directory is missing until the first copy is made.
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|entry| entry.file_name().display().to_string()).filter(|name| !name.ends_with(".partial")).collect()
+}
+
+/// The part of a managed PostgreSQL's restore that has just begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RestorePart {
+    Copy,
+    Swap,
+}
+
+/// Kills `pm` during a restore into this server, and then the cluster. The job must still succeed.
+async fn interrupt_restore(dev: &mut DevProcess, line: &str, server: &str, part: RestorePart) -> Result<()> {
+    let directory = dev.data().join(format!("heart/data/{}/data/copies", dev.application(server).await?.id));
+    let before = complete_copies(&directory);
+
+    let job = kill_client(dev, line, StepName::Restore).await?;
+    if part == RestorePart::Swap {
+        let has_new_copy = || std::future::ready((!complete_copies(&directory).is_subset(&before)).then_some(()));
+        eventually("the copy is complete", has_new_copy).await?;
+    }
+
+    kill_cluster(dev, job).await.with_context(|| format!("{line} at {part:?}"))
+}
+
+/// Kills the cluster, and starts it again. The job must still succeed.
+async fn kill_cluster(dev: &mut DevProcess, job: JobId) -> Result<()> {
     dev.upgrade().await?;
 
     let job = eventually("the job ends", async || {
         let job = dev.client().ok()?.job(job).await.ok()?.job;
         job.state.is_final().then_some(job)
     })
-    .await
-    .with_context(|| format!("{line} at {step:?}"))?;
-    ensure!(job.state == JobState::Succeeded, "{line} at {step:?}: {job:#?}");
+    .await?;
+    ensure!(job.state == JobState::Succeeded, "{job:#?}");
     Ok(())
 }
 
@@ -72,13 +107,15 @@ async fn clone_and_restore_to_a_time_finish() -> Result<()> {
     let mut copy = TestApp::command("copy", "busybox httpd -f -p %(port)d")?;
     let services = serde_json::json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]);
     deploy(&dev, copy.set("/services", services)?).await?;
-    for (order, step) in [(8, StepName::BackUp), (9, StepName::Restore)] {
+    for (order, part) in [(8, RestorePart::Copy), (9, RestorePart::Swap)] {
+        // Restored data begins a new archive.
+        wait_for_archive(&dev).await?;
         run(&dev, &format!("sql 'UPDATE orders SET \"?column?\" = {order}'")).await?;
         let before = wall_clock();
 
-        interrupt(&mut dev, "service clone shop copy db --yes", step).await?;
+        interrupt_restore(&mut dev, "service clone shop copy db --yes", "db.copy", part).await?;
         run(&dev, "sql 'DELETE FROM orders'").await?;
-        interrupt(&mut dev, &format!("service restore shop db --to {before} --yes"), step).await?;
+        interrupt_restore(&mut dev, &format!("service restore shop db --to {before} --yes"), "db.shop", part).await?;
 
         let cloned = pm_line(&dev, "service shell copy db <<< TABLE orders;").await?;
         assert!(cloned.stdout.contains(&order.to_string()), "{cloned:?}");

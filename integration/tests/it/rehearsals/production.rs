@@ -150,7 +150,9 @@ impl Production {
     fn marker_files(&self) -> Result<Vec<String>> {
         let mut find = Command::new("find");
         find.args(self.cluster.machines().map(|machine| self.cluster.data(machine)));
-        find.args(["-name", MARKER_FILES[0], "-o", "-name", MARKER_FILES[1]]);
+        // The base of production's database is a cache, which stays for the next copy.
+        find.args(["-path", "*/heart/copies/*/base", "-prune", "-o"]);
+        find.args(["(", "-name", MARKER_FILES[0], "-o", "-name", MARKER_FILES[1], ")", "-print"]);
 
         // `find` fails if a directory is deleted while it looks, but still prints the files that remain.
         Ok(String::from_utf8(find.output()?.stdout)?.lines().map(str::to_owned).collect())

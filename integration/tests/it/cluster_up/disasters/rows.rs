@@ -101,6 +101,8 @@ pub(super) struct Counter {
     pub(super) acknowledged: RefCell<BTreeSet<u32>>,
     /// The acknowledged numbers that the last takeover has given up.
     pub(super) lost: RefCell<BTreeSet<u32>>,
+    /// The number of holes that restores have left in its archive.
+    pub(super) archive_holes: Cell<usize>,
     /// When each number was acknowledged.
     times: RefCell<Vec<(Timestamp, u32)>>,
     last: Cell<u32>,
@@ -133,6 +135,7 @@ impl Counter {
             acknowledged: RefCell::default(),
             lost: RefCell::default(),
             times: RefCell::default(),
+            archive_holes: Cell::default(),
             last: Cell::default(),
         })
     }

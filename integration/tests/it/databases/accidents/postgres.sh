@@ -35,10 +35,12 @@ changed_password() { sql <<<"ALTER ROLE CURRENT_USER PASSWORD 'another'"; }
 locked() { outside 'ALTER DATABASE :"own" SET default_transaction_read_only = on; ALTER DATABASE :"own" ALLOW_CONNECTIONS false'; }
 damage() { echo damaged >"$1/data/postgres/PG_VERSION"; }
 
+# After a swap, only the archive of the new data is open.
+wait_for_archive() { eventually prints 'any time.* since' pm service show postgres db; }
 # Writes a row that only the archive has, and notes the time.
 before_archive() {
     pm service backup postgres db --every 24
-    eventually prints 'any time.* since' pm service show postgres db
+    wait_for_archive
     sql <<<"INSERT INTO orders (price) VALUES ($RANDOM)"
     dump >postgres.before
     date -u +%FT%T.%3NZ >postgres.time

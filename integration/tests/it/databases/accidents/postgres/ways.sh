@@ -3,6 +3,8 @@
 # A way has two steps. `before_WAY` makes its copy, and may harm the data; `back_by_WAY` is the command that brings the
 # data back, into the application `$target`. A protected application would ask for approval, so the point comes last.
 ways=(backup old_backup copy archive clone undelete point)
+# These ways copy the files of a server. The others load a dump.
+is_exact() { [[ $1 =~ ^(archive|clone|point)$ ]]; }
 
 harm='CREATE TABLE public.junk (); ALTER ROLE CURRENT_USER SET default_transaction_read_only = on'
 
@@ -18,7 +20,7 @@ back_by_copy() { pm service restore postgres db --into check && pm service resto
 
 before_archive_time() {
     pm service backup postgres db --every 24
-    eventually prints 'any time.* since' pm service show postgres db
+    wait_for_archive
     date -u +%FT%T.%3NZ >postgres.time
     sql <<<"$harm"
 }
@@ -31,6 +33,9 @@ before_undelete() { pm delete postgres --yes; }
 back_by_undelete() { pm app undelete postgres; }
 
 before_point() {
+    # Without an archive, the point would get a backup.
+    pm service backup postgres db --every 24
+    wait_for_archive
     pm protect postgres --approver laura
     pm service shell postgres db <<<"$harm;" 2>postgres.point
 }
@@ -50,6 +55,16 @@ is_tested() { pm service backup postgres db && eventually prints "$1" pm service
 # Accepted difference: the constraints that have become NOT VALID.
 is_unchanged() { in_target judge | sed 's/ NOT VALID$//' | diff postgres.before - >&2; }
 
+# Takes a way that copies files, and accepts no difference.
+comes_back_exactly() {
+    judge >postgres.exact
+    before "$1"
+    "back_by_$1" >postgres.log 2>&1 || { cat postgres.log >&2 && false; }
+
+    if grep 'NOT VALID' postgres.log >&2; then false; fi
+    in_target judge | diff postgres.exact - >&2
+}
+
 aged_database_comes_back() {
     options='' deploy
     fill_with aged
@@ -61,10 +76,14 @@ aged_database_comes_back() {
         # Each way meets a check that is valid in the live database, but whose time has passed.
         ask 'UPDATE aged.clock SET day = 1; ALTER TABLE aged.visits VALIDATE CONSTRAINT visits_day_check;
             UPDATE aged.clock SET day = 2'
-        before "$way"
-        "back_by_$way" >postgres.log 2>&1 || { cat postgres.log >&2 && false; }
+        if is_exact "$way"; then
+            comes_back_exactly "$way"
+        else
+            before "$way"
+            "back_by_$way" >postgres.log 2>&1 || { cat postgres.log >&2 && false; }
+            prints 'now NOT VALID.*"visits_day_check"' cat postgres.log
+        fi
 
-        prints 'now NOT VALID.*"visits_day_check"' cat postgres.log
         is_unchanged
     done
 }
@@ -90,6 +109,11 @@ broken_database_becomes_a_copy() {
     for way in "${ways[@]}"; do
         ask 'SET client_min_messages = warning; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION pg_database_owner'
         fill_with broken
+        if is_exact "$way"; then
+            comes_back_exactly "$way"
+            continue
+        fi
+
         before "$way"
         if "back_by_$way" >postgres.log 2>&1; then false; fi
 
