@@ -6,6 +6,7 @@ mod activity;
 pub(crate) mod addresses;
 pub(crate) mod backups;
 pub(crate) mod bucket;
+mod copies;
 mod dumps;
 mod extensions;
 pub(crate) mod gate;

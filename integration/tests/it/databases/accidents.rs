@@ -90,7 +90,7 @@ table! {
     files_come_back: "files" ["emptied; backup", "locked; backup", "directory_gone; undelete_last_backup", "undelete"];
 }
 
-async fn run(site: &Site<'_>, engine: &str, steps: &str) -> Result<()> {
+pub(super) async fn run(site: &Site<'_>, engine: &str, steps: &str) -> Result<()> {
     let line = format!("engine={engine}; . {STEPS}/steps.sh; {steps}");
     site.run(&line).await.map(drop).context(engine.to_owned())
 }

@@ -147,6 +147,7 @@ async fn has_server_settings_reader_and_parts(dev: &DevProcess) -> Result<()> {
 async fn has_data_of_the_sixth_release(dev: &DevProcess) -> Result<()> {
     has_command_cron_copy_and_failed_release(dev).await?;
     has_settings_services_and_users(dev).await?;
+    has_converted_copy(dev).await?;
     has_rules_and_kept_files(dev).await?;
     has_definitions_and_backup_sets(dev).await?;
     has_protection(dev).await?;
@@ -173,6 +174,19 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
 
     assert_prints(dev, "why broken", &["MAIL_FROM"]).await?;
     assert_prints(dev, "run broken -- echo entered", &["entered"]).await
+}
+
+/// Checks that a restore has moved the copy `check` out of the live server, and that the copy can still become live.
+async fn has_converted_copy(dev: &DevProcess) -> Result<()> {
+    let databases = run_sql(dev, &["notes", "db"], "SELECT datname FROM pg_database;\n").await?;
+    ensure!(databases.contains("notes_db_") && !databases.contains("_new_"), "{databases}");
+
+    run_sql(dev, &["notes", "check"], "CREATE TABLE repairs AS SELECT 'repaired';\n").await?;
+    assert_prints(dev, "service restore notes --swap check --yes", &[]).await?;
+
+    let rows = run_sql(dev, &["notes", "db"], "SELECT * FROM notes, repairs;\n").await?;
+    ensure!(rows.contains("released") && rows.contains("repaired"), "{rows}");
+    Ok(())
 }
 
 /// Checks the data that the fifth release has added.
