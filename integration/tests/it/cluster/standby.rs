@@ -4,6 +4,7 @@ mod history;
 mod read_only;
 mod settings;
 mod shop;
+mod swaps;
 mod switchover;
 
 use std::time::Duration;

@@ -7,9 +7,9 @@ use testing::rounds;
 use super::shop::Shop;
 
 /// The number of concurrent visitors: enough to keep a transaction open at all times.
-const VISITORS: usize = 4;
+pub(super) const VISITORS: usize = 4;
 /// The number of requests before and after each switchover.
-const REQUESTS_AROUND: u64 = 20;
+pub(super) const REQUESTS_AROUND: u64 = 20;
 
 /// Runs a command of `pm` that makes the standby the primary, under requests through the standby's machine.
 async fn switch_over(shop: &Shop, standby: u8, arguments: &[&str]) -> Result<Tally> {
