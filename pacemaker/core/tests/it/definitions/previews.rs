@@ -1,15 +1,22 @@
 //! The data of previews, and what they get from their original's workspace.
 
 use common::api::workspaces::WorkspaceChange;
+use common::id::ServiceName;
 use common::job::JobState;
+use common::manifest::runtime::LATEST;
+use common::manifest::service::{POSTGRES, server};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::time::Span;
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
-    BackUpSet, ChangeWorkspace, Command, LimitWorkspace, OrderBackup, RecordTransfer, RejectionCode, Restart,
+    BackUpSet, ChangeWorkspace, Command, LimitWorkspace, MakeServer, OrderBackup, RecordTransfer, RejectionCode,
+    Restart,
 };
-use pacemaker_core::data::backups::BackupTask;
+use pacemaker_core::data::backups::{BackupTask, pending_orders};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::{Grant, Scope};
 use pacemaker_core::users::rights::{self, Rights};
 use pacemaker_views::data::backups::cluster::due_before_cluster_backup;
@@ -18,8 +25,8 @@ use pacemaker_views::data::backups::replaced::expired_backups;
 
 use super::generators::SECRET;
 use super::{
-    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes, requests, run,
-    serve_until, stub, submit, world_with,
+    DEFAULT, PREVIEW, add_workspaces, application, begin, definition, deploy, edit, finish, manifest, processes,
+    requests, run, serve_until, stub, submit, world_offering, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -56,6 +63,35 @@ fn scrubbed_preview_runs_the_branch() {
 
     assert_eq!(state, JobState::Succeeded);
     assert_eq!(processes(&world, PREVIEW, "web").len(), 1);
+}
+
+#[test]
+fn preview_copies_a_managed_postgresql_from_its_server_without_a_backup() {
+    let mut world = world_offering(149, server(POSTGRES).unwrap().runtime, &[LATEST]);
+    deploy(&mut world, DEFAULT, &format!("{}services: [{{name: db, plugin: {POSTGRES}}}]\n", manifest("", "", "")));
+    add_workspaces(&mut world);
+    edit(&mut world, |wanted| wanted.previews.scrub = Some("scrub".to_owned()));
+    let original = application(&world, DEFAULT).id;
+    let service = ServiceName::parse("db").unwrap();
+    let make = MakeServer {
+        application: original,
+        service: service.clone(),
+        plugin: POSTGRES.parse().unwrap(),
+        password: Sealed("00".to_owned()),
+        image: None,
+        tool: None,
+    };
+    run(&mut world, |_| Ok(Command::MakeServer(make)));
+
+    let preview = requests::preview(&world).unwrap();
+    begin(&mut world, &preview, Behaviour::Good);
+    serve_until(&mut world, |world| !pending_orders(&world.state).is_empty());
+
+    let orders = pending_orders(&world.state);
+    let [due] = &orders[..] else { panic!("{orders:?}") };
+    let origin = ServiceReference { application: original, service };
+    assert_eq!(due.application, application(&world, PREVIEW).id);
+    assert_eq!(due.order.source().unwrap().place, BackupLocation::ServerOf(origin));
 }
 
 #[test]

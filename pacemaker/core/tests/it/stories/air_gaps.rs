@@ -18,7 +18,7 @@ use crate::generators::node;
 use crate::world::{Behaviour, World};
 
 /// Describes a node that has PostgreSQL and these capabilities.
-fn describe(world: &mut World, number: u64, capabilities: &[Capability]) {
+pub(super) fn describe(world: &mut World, number: u64, capabilities: &[Capability]) {
     let mut description = node(number, &[Role::Heart, Role::Router]);
     let versions = capabilities.iter().map(|capability| capability.version().to_owned()).collect();
     description.runtimes.insert(PluginName::parse(IMAGE).unwrap(), versions);
@@ -27,7 +27,7 @@ fn describe(world: &mut World, number: u64, capabilities: &[Capability]) {
 }
 
 /// Three nodes, of which only the third supports air gaps, and an air-gapped application that has not run yet.
-fn air_gapped_shop(seed: u64) -> (World, VersionSpec) {
+pub(super) fn air_gapped_shop(seed: u64) -> (World, VersionSpec) {
     let (mut world, spec) = shop(seed, POSTGRES);
     describe(&mut world, 3, &[Capability::Isolation, Capability::AirGap]);
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();

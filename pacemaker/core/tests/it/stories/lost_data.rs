@@ -39,7 +39,7 @@ pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
     shop_in(World::new(seed, 3), plugin)
 }
 
-fn shop_in(mut world: World, plugin: &str) -> (World, VersionSpec) {
+pub(super) fn shop_in(mut world: World, plugin: &str) -> (World, VersionSpec) {
     let runtime = PluginName::parse("paasmaker.server.postgres").unwrap();
     for number in 1..=3 {
         let mut description = node(number, &[Role::Heart, Role::Router]);

@@ -4,7 +4,7 @@ use common::application::{ReleaseSpec, ServiceSpec, ShellScript, VersionSpec};
 use common::assignment::service_credentials;
 use common::id::{JobId, PluginName};
 use common::job::JobState;
-use common::manifest::service::{ATTACHED, POSTGRES};
+use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES};
 use common::public_url::RouterPorts;
 use common::time::Span;
 use pacemaker_core::command::{
@@ -22,7 +22,11 @@ use crate::world::{Behaviour, World};
 
 /// An application with a database and a backup, and its spec.
 fn backed_up() -> (World, VersionSpec) {
-    let (mut world, spec) = shop(311, POSTGRES);
+    backed_up_with(POSTGRES)
+}
+
+fn backed_up_with(plugin: &str) -> (World, VersionSpec) {
+    let (mut world, spec) = shop(311, plugin);
     deploy(&mut world, &spec);
     order_task(&mut world, BackupTask::Make);
     record_backup(&mut world);
@@ -121,20 +125,25 @@ fn restore_is_refused_from_the_migration_until_the_deployment_ends() {
 
 #[test]
 fn deployment_waits_for_a_clone_from_its_beginning() {
-    let (mut world, spec) = backed_up();
-    let original = deploy(&mut world, &VersionSpec { application: "original".parse().unwrap(), ..spec.clone() });
-    let source = ServiceReference { application: world.job(original).application, service: name() };
-    let clone = RestoreData { target: shops_database(), source, to: None, copy: None };
-    world.apply(&Command::RestoreData(clone)).unwrap();
+    for plugin in [POSTGRES, FILESYSTEM] {
+        let (mut world, spec) = backed_up_with(plugin);
+        let original = deploy(&mut world, &VersionSpec { application: "original".parse().unwrap(), ..spec.clone() });
+        let source = ServiceReference { application: world.job(original).application, service: name() };
+        let clone = RestoreData { target: shops_database(), source, to: None, copy: None };
+        world.apply(&Command::RestoreData(clone)).unwrap();
 
-    let job = deploy(&mut world, &with_migration(&spec));
-    assert_waiting(&world, job);
-    record_backup(&mut world);
-    lead_for(&mut world, 2_000);
-    assert_waiting(&world, job);
-    record_outcome(&mut world, Ok(None));
+        let job = deploy(&mut world, &with_migration(&spec));
+        assert_waiting(&world, job);
+        // The clone of a managed PostgreSQL needs no backup.
+        if plugin != POSTGRES {
+            record_backup(&mut world);
+            lead_for(&mut world, 2_000);
+            assert_waiting(&world, job);
+        }
+        record_outcome(&mut world, Ok(None));
 
-    assert_eq!(world.finish(job).state, JobState::Succeeded);
+        assert_eq!(world.finish(job).state, JobState::Succeeded);
+    }
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn request(application: ApplicationId) -> PointRequest {
     PointRequest { application, depth: PointDepth::Recent, id: Digest::of(b"request"), disk: None }
 }
 
-fn make_point(world: &mut World, application: ApplicationId) {
+pub(super) fn make_point(world: &mut World, application: ApplicationId) {
     let before = Some("agent: deploy".to_owned());
     world.apply(&Command::MakePoint(MakePoint { request: request(application), before })).unwrap();
 }

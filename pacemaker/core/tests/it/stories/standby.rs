@@ -1,5 +1,6 @@
 //! The leader's decisions about a database with a standby.
 
+mod exchange;
 mod minor_updates;
 mod software;
 mod switchover;
