@@ -50,6 +50,11 @@ impl SizeCounter {
         bytes
     }
 
+    /// Leaves the files below a directory out of all later calls.
+    pub fn skip(&mut self, directory: &Path) {
+        self.added_directories.insert(directory.to_owned());
+    }
+
     /// The sum of all that was added.
     pub const fn total(&self) -> u64 {
         self.total

@@ -21,6 +21,12 @@ pub fn disk_fill(directory: &Path) -> DiskFill {
 /// A file that several parts share counts for the first. Caches come last, because deleting them would not free it.
 pub fn disk_parts(data_dir: &Path, counter: &mut SizeCounter) -> Vec<(DiskPart, u64)> {
     let directories = Directories::new(data_dir.to_owned());
+    let has_room = host::check_mounted(&directories.all_copies()).is_ok();
+    if has_room {
+        // Its files share blocks, and take no more of this disk than its image, which counts as an ordinary file.
+        counter.skip(&directories.all_copies());
+    }
+
     let mut parts = Vec::new();
     let mut add = |parent: PathBuf, part: &dyn Fn(&str) -> Option<DiskPart>| {
         let paths = entries(&parent).filter_map(|(name, path)| Some((part(&name)?, path)));
@@ -43,6 +49,9 @@ pub fn disk_parts(data_dir: &Path, counter: &mut SizeCounter) -> Vec<(DiskPart, 
     });
     for caches in directories.cache_stores() {
         add(caches, &|name| application(name).map(DiskPart::Cache));
+    }
+    if !has_room {
+        add(directories.all_copies(), &|name| application(name).map(DiskPart::Cache));
     }
 
     for (name, path) in entries(&directories.instances()) {
@@ -79,4 +88,21 @@ pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf
         .flatten()
         .flatten()
         .map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base_on_the_ordinary_disk_counts_as_a_cache() {
+        let data = tempfile::tempdir().unwrap();
+        let base = data.path().join("copies/7/base");
+        std::fs::create_dir_all(&base).unwrap();
+        std::fs::write(base.join("table"), vec![1; 1 << 20]).unwrap();
+
+        let parts = disk_parts(data.path(), &mut SizeCounter::default());
+
+        assert!(matches!(parts[..], [(DiskPart::Cache(ApplicationId(7)), bytes)] if bytes >= 1 << 20), "{parts:?}");
+    }
 }
