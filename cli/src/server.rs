@@ -16,6 +16,7 @@ use client::program::{Program, ServerParts, ServerVerb};
 use client::terminal::output::Output;
 
 use crate::commands::cluster::{backup, init, recover};
+use crate::commands::machine::room;
 use crate::commands::{agent, dev, force_primary, machine};
 use crate::embedded_manual::MANUAL;
 
@@ -57,6 +58,7 @@ fn add_arguments(verb: ServerVerb, command: Command) -> Command {
         ServerVerb::Init => init::InitArguments::augment_args(command),
         ServerVerb::Recover => recover::RecoverArguments::augment_args(command),
         ServerVerb::ForcePrimary => force_primary::ForceArguments::augment_args(command),
+        ServerVerb::Room => room::RoomArguments::augment_args(command),
         ServerVerb::Client => service_tools::ClientArguments::augment_args(command),
     }
 }
@@ -70,6 +72,7 @@ fn run(verb: ServerVerb, matches: &ArgMatches, global: &GlobalArguments) -> Comm
         ServerVerb::Init => init::run(&read(matches)?, output),
         ServerVerb::Recover => wait(recover::run(&read(matches)?, output)),
         ServerVerb::ForcePrimary => force_primary::run(&read(matches)?, output),
+        ServerVerb::Room => room::run(&read(matches)?, output),
         ServerVerb::Client => service_tools::run(&read(matches)?).map_err(|failure| {
             let mut error = CommandError::failed(failure.action, failure.reason);
             error.next = failure.next;

@@ -52,6 +52,7 @@ pub use cluster::report::machine_load;
 pub use config::Config;
 pub use crash_point::CrashPoint;
 pub use firewall::removal::{has_enabled_forwarding, remove_firewall_rules};
+pub use instances::server_copies::Room;
 pub use machine::clock::Moment;
 pub use machine::directories::run_directories;
 pub use machine::disk_usage::{disk_fill, disk_parts};

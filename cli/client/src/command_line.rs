@@ -362,6 +362,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         }
         Verb::Cluster(verb) => with_connection(global, &verb, cluster::run),
         Verb::WhatIf(verb) => with_connection(global, &verb, what_if::run),
+        Verb::Node(node::NodeVerb::Room(verb)) => verb.run(ServerVerb::Room, global),
         Verb::Node(verb) => with_connection(global, &verb, node::run),
         Verb::Completions(verb) => completions::run(&verb, Arguments::definition(), output),
         Verb::ManPages(verb) => man_pages::run(&verb, Arguments::definition()),

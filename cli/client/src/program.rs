@@ -112,6 +112,8 @@ pub enum ServerVerb {
     Recover,
     /// `pm service force-primary`
     ForcePrimary,
+    /// `pm node room`
+    Room,
     /// `pm service client`
     Client,
 }

@@ -18,6 +18,7 @@ use crate::command_line::{self, Arguments, Verb, with_connection};
 use crate::commands::cluster::ClusterVerb;
 use crate::commands::deploy::DeployArguments;
 use crate::commands::git::GitVerb;
+use crate::commands::node::NodeVerb;
 use crate::commands::service::{self, ServiceVerb};
 use crate::commands::{init, new, validate};
 use crate::error::{CommandError, CommandResult};
@@ -107,6 +108,7 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         | Verb::Repository(crate::commands::repository::RepositoryVerb::Remote(_))
         | Verb::ManPages(_)
         | Verb::Machine(_)
+        | Verb::Node(NodeVerb::Room(_))
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
         | Verb::Cluster(
             ClusterVerb::Init(_)

@@ -1,10 +1,12 @@
 //! `pm machine`: the steps of `pm up`, `pm cluster upgrade` and `uninstall` that run on a server, as root.
 //!
-//! [`client::commands::machine`] declares the steps, and how they are sent.
+//! [`client::commands::machine`] declares the steps, and how they are sent. `room` is a verb of its own, which changes
+//! the machine with the same tools.
 
 mod changes;
 mod facts;
 mod membership;
+pub(crate) mod room;
 mod service;
 mod uninstall;
 

@@ -3,6 +3,7 @@
 //! ```text
 //! copies/SERVER/base    the server's base
 //! copies/SERVER/room    copies that are clones of it, if `copies` is a file system of its own
+//! copies.img            that file system, if `pm node room` has made it
 //! copy-sockets/SERVER   the locks and sockets of all its copies
 //! ```
 //! Other copies are in the server's data directory.
@@ -92,6 +93,75 @@ impl CopyDirectories {
         for (variable, mount) in &self.0 {
             environment.insert((*variable).to_owned(), path_of(mount).to_string_lossy().into_owned());
         }
+    }
+}
+
+/// The place of a node's room for reflinks, whether or not it has one.
+#[derive(Debug)]
+pub struct Room(Directories);
+
+impl Room {
+    /// The room of the heart with this data directory.
+    pub const fn of(data_dir: PathBuf) -> Self {
+        Self(Directories::new(data_dir))
+    }
+
+    /// The mount point.
+    pub fn path(&self) -> PathBuf {
+        self.0.all_copies()
+    }
+
+    /// The file with its file system.
+    pub fn image(&self) -> PathBuf {
+        self.0.room_image()
+    }
+
+    /// True if the heart uses it.
+    pub fn is_mounted(&self) -> bool {
+        host::check_mounted(&self.path()).is_ok()
+    }
+
+    /// Deletes all bases. Blocks.
+    ///
+    /// # Errors
+    /// With `WouldBlock` while a base is in use.
+    pub fn delete_bases(&self) -> io::Result<()> {
+        self.server_directories(BASE_DIRECTORY)?.iter().try_for_each(|base| delete_base(base))
+    }
+
+    /// The number of its copies, including those that are being made.
+    ///
+    /// # Errors
+    /// If a directory cannot be read.
+    pub fn count_copies(&self) -> io::Result<usize> {
+        let directories = self.server_directories(ROOM_DIRECTORY)?;
+        directories.iter().map(|directory| fs::read_dir(directory).map(Iterator::count)).sum()
+    }
+
+    /// Keeps running tasks from beginning a copy in it. An unmount would not stop them, because each has a mount.
+    ///
+    /// # Errors
+    /// If it has a copy.
+    pub fn close(&self) -> io::Result<()> {
+        self.server_directories(ROOM_DIRECTORY)?.iter().try_for_each(fs::remove_dir)
+    }
+
+    /// The directory with this name of each server that has one.
+    fn server_directories(&self, name: &str) -> io::Result<Vec<PathBuf>> {
+        let servers = match fs::read_dir(self.path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            servers => servers?,
+        };
+
+        let mut directories = Vec::new();
+        for server in servers {
+            let server = server?;
+            let directory = server.path().join(name);
+            if server.file_type()?.is_dir() && directory.try_exists()? {
+                directories.push(directory);
+            }
+        }
+        Ok(directories)
     }
 }
 

@@ -125,6 +125,11 @@ impl Directories {
         self.root.join("copies")
     }
 
+    /// The file system that `pm node room` mounts as [`Self::all_copies`].
+    pub(crate) fn room_image(&self) -> PathBuf {
+        self.root.join("copies.img")
+    }
+
     /// A managed server's part of [`Self::all_copies`].
     pub(crate) fn copies(&self, server: ApplicationId) -> PathBuf {
         self.all_copies().join(server.to_string())

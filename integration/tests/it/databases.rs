@@ -20,6 +20,7 @@ mod read_only;
 pub(crate) mod recovery;
 mod redis;
 mod restores;
+mod room;
 pub(crate) mod servers;
 mod settings;
 mod slowness;

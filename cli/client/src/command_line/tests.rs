@@ -78,6 +78,7 @@ fn verbs_of_a_server_say_that_they_need_linux_and_what_to_do() {
         "pm cluster backup --check missing.tar",
         "pm service force-primary db.shop",
         "pm service client export",
+        "pm node room --size 20G",
         "pm up --restore missing.tar",
     ] {
         let arguments = Arguments::read(line.split(' ').map(Into::into)).expect(line);

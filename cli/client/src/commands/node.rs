@@ -18,6 +18,7 @@ use common::size::ByteSize;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+use crate::program::ServerArguments;
 use crate::terminal::output::{in_future, table, variant_name};
 use crate::terminal::value::{self, NodeArgument};
 
@@ -79,6 +80,8 @@ pub(crate) enum NodeVerb {
         #[arg(value_parser = value::node)]
         node: NodeArgument,
     },
+    /// Give this machine a room in which the copies of a PostgreSQL share their unchanged blocks; needs root.
+    Room(ServerArguments),
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResult {
@@ -100,6 +103,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
         NodeVerb::Undrain { node } => undrain(connection, connection.node(node).await?).await,
         NodeVerb::Remove { node, lose_data } => remove::run(connection, connection.node(node).await?, *lose_data).await,
         NodeVerb::Readmit { node } => remove::readmit(connection, connection.node(node).await?).await,
+        NodeVerb::Room(_) => unreachable!("it needs no connection"),
     }
 }
 

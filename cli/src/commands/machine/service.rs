@@ -184,7 +184,7 @@ fn replace_program(new: &Path, target: &Path) -> io::Result<()> {
 }
 
 /// Replaces a file in one step, even a program that is running.
-fn replace(target: &Path, mut content: impl io::Read, mode: u32) -> io::Result<()> {
+pub(super) fn replace(target: &Path, mut content: impl io::Read, mode: u32) -> io::Result<()> {
     let directory = target.parent().unwrap_or(target);
     fs::create_dir_all(directory)?;
     let mut partial = tempfile::NamedTempFile::new_in(directory)?;

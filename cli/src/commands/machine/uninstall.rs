@@ -9,7 +9,7 @@ use client::error::{CommandError, CommandResult};
 use host::remove_if_present;
 
 use super::changes::{Changes, FORWARDING_SWITCHES, PROGRAM_PATH, RECORD_FILE, REDIS_MASK, SETTINGS_DIRECTORY};
-use super::{facts, service};
+use super::{facts, room, service};
 use crate::error::explain;
 
 const POSTGRES_SETTING: &str = "/etc/postgresql-common/createcluster.d/paasmaker.conf";
@@ -55,6 +55,9 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     let mut left = restore_kernel(changes.as_ref(), &heart).map_err(failed)?;
     heart::remove_firewall_rules().map_err(failed)?;
     remove_control_groups();
+    if room::uninstall(&data)? && choice == DataChoice::Keep {
+        left.push("the room for copies of databases: after `pm up`, `pm node room` mounts it again".to_owned());
+    }
 
     let is_ours = |path: &str| changes.as_ref().is_some_and(|changes| changes.absent.contains(Path::new(path)));
     remove_if_present(Path::new(POSTGRES_SETTING)).map_err(failed)?;

@@ -14,13 +14,13 @@ const FREE_SPACE_ADVICE: &str = "To free space:
   BACKUPS   `pm service backup APP --delete NUMBER`, also for data that a restore replaced
   VERSIONS  `pm release deregister APP RELEASE` removes an old release's instances
   LOGS      lower `application.logs.size` in the manifest, then `pm deploy`
-  CACHE     `pm deploy --clean`
+  CACHE     `pm deploy --clean`; the base for copies of a database is deleted when space is short
   TMP       `pm app exec APP -- rm /tmp/FILE`; over 80 % full, also `pm restart APP` or `pm stop APP`
   UNKEPT    `pm app exec APP -- rm FILE`; files of removed instances expire within a week
   TOOLS     a toolchain is deleted with the last release that uses it, as by `pm app delete APP`
 \"The platform\" is the rest of the data directory, including any foreign files in it. To find those, run
 `du -ah --max-depth=2 /var/lib/paasmaker | sort -h` on that machine. Of the platform's own files, delete
-only `statistics/`.
+only `statistics/`. A room for copies counts there with its whole size: `pm node room --remove` frees it.
 On a disk that is over 80 % full, old releases are dropped automatically.\n";
 
 pub(super) async fn run(connection: &Connection) -> CommandResult {
