@@ -3,6 +3,7 @@
 //! `common::server_copies` lists the tasks. To read on: `places` has the directories and their locks, `loading` and
 //! `recovery` make a copy, `serving` lets clients in, and `swap` makes a copy live. `base` is a cache for recoveries.
 
+mod advice;
 mod base;
 mod files;
 mod loading;
@@ -33,7 +34,12 @@ pub(super) fn run(arguments: &[String]) -> io::Result<()> {
         CopyTask::Serve(target) => serving::serve(&Places::open()?, &target),
         CopyTask::Client { target, arguments } => Err(serving::execute_client(&target, &arguments)),
         CopyTask::Finish(target) => print(&loading::finish(&Places::open()?, &target)?),
-        CopyTask::Recover(recovery) => print(&recovery::recover(&Places::open()?, &recovery)?),
+        CopyTask::Recover(recovery) => {
+            let places = Places::open()?;
+            let report = recovery::recover(&places, &recovery)?;
+            advice::suggest_room(&places, &recovery.new)?;
+            print(&report)
+        }
         CopyTask::Prepare { swap, database } => swap::prepare(&Places::open()?, swap, &database),
         CopyTask::Exchange(swap) => print(&swap::exchange(&Places::open()?, swap)?),
         CopyTask::Discard(copy) => Places::open()?.lock(copy)?.discard(),

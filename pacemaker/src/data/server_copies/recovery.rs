@@ -138,7 +138,11 @@ impl FileRecovery<'_> {
     }
 
     async fn recover(&self, access: CopyAccess, recovery: Recovery, files: Content) -> io::Result<CopyReport> {
-        self.runner.feed_task(self.wanted.host, access, &CopyTask::Recover(recovery), files).await?.parse()
+        let output = self.runner.feed_task(self.wanted.host, access, &CopyTask::Recover(recovery), files).await?;
+        if !output.warnings.is_empty() {
+            self.runner.log(self.due, output.warnings.trim_end()).await;
+        }
+        output.parse()
     }
 }
 

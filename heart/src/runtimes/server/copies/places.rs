@@ -69,6 +69,10 @@ impl Places {
         self.settings.data.join(LIVE_DIRECTORY)
     }
 
+    pub(super) const fn has_room(&self) -> bool {
+        self.room.is_some()
+    }
+
     /// The path of a copy on the live server's disk.
     pub(super) fn own_path(&self, copy: SideDatabase) -> PathBuf {
         self.own.join(name(copy))
