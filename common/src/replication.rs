@@ -164,6 +164,8 @@ pub enum ServerStage {
     Copying,
     /// A standby is streaming.
     Streaming,
+    /// A standby has stopped, because its primary is about to get other data.
+    Halted,
     /// A retired server has deleted its data.
     Deleted,
 }
@@ -182,6 +184,9 @@ pub struct Lineage {
     pub system: String,
     /// The history file of its timeline: for each earlier timeline, the position at which it was left.
     pub history: String,
+    /// The system identifiers of the data that restores have replaced on this server.
+    #[serde(default)]
+    pub replaced: Vec<String>,
     /// The size of all its databases in bytes.
     pub bytes: u64,
 }

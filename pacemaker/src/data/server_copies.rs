@@ -118,13 +118,19 @@ impl BackupRunner {
         for host in std::iter::once(primary).chain(partners) {
             self.copy_task(host, &CopyTask::Discard(copy)).await?;
         }
-        Ok(())
+
+        match self.context.read(|state| server_copies::silent_partner(state, primary)) {
+            Some(node) => {
+                Err(ServiceError::NotReady(format!("node {node} may have it too, and does not respond")).into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Puts all copies of a server into its own directory, before that moves to another node.
     pub(super) async fn prepare_copies_for_move(&self, due: &DueOrder) -> io::Result<()> {
         let host = self.context.read(|state| {
-            let served = state.served_by(due.application)?;
+            let served = state.applications().get(&due.application)?.serves.as_ref()?;
             let has_copies = !server_copies::listed_numbers(state, served.application, &served.service).is_empty();
             if has_copies { server_copies::host_of(state, served.application, &served.service) } else { None }
         });

@@ -10,6 +10,7 @@ use common::id::{ApplicationId, NodeId};
 use common::manifest::service::ADMINISTRATOR;
 use common::secret::Secret;
 use common::time::Timestamp;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use host::bugs::contain;
 use node::supervisor::call;
@@ -39,6 +40,8 @@ const ROUND_DELAY: Duration = Duration::from_millis(250);
 const SHORT_DELAY: Duration = Duration::from_millis(30);
 /// The longest wait for transactions before a switchover. New connections wait meanwhile, and their visitors too.
 const TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause after the copies of a retired server could not be fetched.
+const GATHER_DELAY: Duration = Duration::from_secs(30);
 /// For how long after a decision the rounds use [`SHORT_DELAY`].
 const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 
@@ -73,6 +76,8 @@ pub(crate) struct WatchState {
     /// When the last decision was recorded.
     decided_at: Instant,
     archiving: Option<ArchiveRound>,
+    /// The move of copies that precedes forgetting a retired server. True if it has succeeded.
+    gathering: Option<JoinHandle<bool>>,
     /// The wait for clients that precedes a planned promotion.
     switchover: Option<JoinHandle<()>>,
     /// Since when the servers have had unencrypted connections although their nodes encrypt.
@@ -104,6 +109,7 @@ impl Duty for Standbys {
             started: now,
             decided_at: now,
             archiving: None,
+            gathering: None,
             switchover: None,
             plain_since: None,
             next_reconnect: now,
@@ -143,6 +149,9 @@ impl Duty for Standbys {
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
         let step = command.step.clone();
+        if matches!(step, ReplicationStep::Forget(_)) && !self.has_gathered_copies(watch, &served) {
+            return AttemptOutcome::RetryAfter(ROUND_DELAY);
+        }
         if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
             return AttemptOutcome::RetryAfter(SHORT_DELAY);
         }
@@ -227,6 +236,29 @@ impl Standbys {
             host::spawn(clients.wait(connect, TRANSACTIONS_TIMEOUT))
         });
         !task.is_finished()
+    }
+
+    /// A retired server may have copies and replaced data from its time as the primary. Returns false until the
+    /// present primary has them.
+    fn has_gathered_copies(&self, watch: &mut WatchState, served: &ServiceReference) -> bool {
+        let task = watch.gathering.get_or_insert_with(|| {
+            let backups = self.backups.clone();
+            let served = served.clone();
+            host::spawn(async move {
+                let Err(error) = Box::pin(backups.gather_copies(&served)).await else {
+                    return true;
+                };
+                tracing::warn!(application = %served.application, %error, "could not fetch copies from a retired server");
+                host::delay(GATHER_DELAY).await;
+                false
+            })
+        });
+
+        let Some(outcome) = task.now_or_never() else {
+            return false;
+        };
+        watch.gathering = None;
+        outcome.unwrap_or(false)
     }
 
     /// A new standby lacks the log from before its copy, so that log is archived before the standby may take over.

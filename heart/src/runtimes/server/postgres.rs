@@ -32,6 +32,10 @@ pub(super) const PROGRAMS: Language = Language {
 pub(super) const LIVE_DIRECTORY: &str = "postgres";
 /// The file that contains the major version of the data.
 pub(super) const VERSION_FILE: &str = "PG_VERSION";
+/// The file in a data directory with the system identifiers of the data that it has replaced, one on each line.
+pub(super) const REPLACED_FILE: &str = "paasmaker-replaced";
+/// The line of the control file that identifies a database and its standbys.
+pub(super) const SYSTEM_IDENTIFIER_LABEL: &str = "Database system identifier:";
 /// The control file in a data directory.
 pub(super) const CONTROL_FILE: &str = "global/pg_control";
 /// More than a number and a line break.
@@ -235,6 +239,14 @@ pub(super) fn control_field(data: &Path, name: &str) -> io::Result<String> {
         let cause = String::from_utf8_lossy(&output.stderr);
         io::Error::other(format!("pg_controldata did not print `{name}` ({}) {}", output.status, cause.trim()))
     })
+}
+
+/// Fails unless the last server on this data has shut down cleanly.
+pub(super) fn check_shut_down(data: &Path) -> io::Result<()> {
+    if control_field(data, "Database cluster state:")? == "shut down" {
+        return Ok(());
+    }
+    Err(io::Error::other("PostgreSQL did not shut down cleanly"))
 }
 
 /// The newest version that is installed on this machine.

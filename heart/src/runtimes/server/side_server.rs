@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime};
 
 use common::secret::Secret;
 use host::remove_if_present;
@@ -27,8 +27,8 @@ pub(super) const PORT: &str = "5432";
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The time between two looks at the disk. A reserve lasts several times as long on the fastest disks.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The time for which a server counts as writing after its last write to the log.
-const WRITING_PERIOD: Duration = Duration::from_secs(2);
+/// The segments of log that a server may write to on a full disk. Reading writes a little log too.
+const SEGMENTS_MAX: usize = 2;
 /// The growth without log, as by temporary files, with which a server counts as writing.
 const GROWTH_MAX_BYTES: u64 = 32 << 20;
 /// The settings of every side server.
@@ -224,13 +224,15 @@ fn watch_disk(spec: &SideServerSpec<'_>, server: Pid) -> (mpsc::Sender<()>, Join
     let may_only_read = matches!(spec.clients, Clients::Owner(_)) && !spec.settings.iter().any(|own| own == UNFLUSHED);
 
     let thread = thread::spawn(move || {
-        let started = Instant::now();
+        let mut had_space_at = SystemTime::now();
         let initial_bytes = if may_only_read { host::directory_size(&data) } else { 0 };
         while ended.recv_timeout(DISK_POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            let Err(shortage) = reserve.check(&data, 0) else { continue };
+            let Err(shortage) = reserve.check(&data, 0) else {
+                had_space_at = SystemTime::now();
+                continue;
+            };
 
-            // Every start writes a little log.
-            let is_logging = started.elapsed() > 2 * WRITING_PERIOD && has_new_log(&data);
+            let is_logging = segments_written_since(&data, had_space_at) > SEGMENTS_MAX;
             if !may_only_read || is_logging || host::directory_size(&data) > initial_bytes + GROWTH_MAX_BYTES {
                 kill_process(server, Signal::QUIT)?;
                 return Err(shortage);
@@ -241,9 +243,8 @@ fn watch_disk(spec: &SideServerSpec<'_>, server: Pid) -> (mpsc::Sender<()>, Join
     (keep_watching, thread)
 }
 
-fn has_new_log(data: &Path) -> bool {
-    let segments = fs::read_dir(data.join("pg_wal")).into_iter().flatten().flatten();
-    segments
-        .filter_map(|segment| segment.metadata().ok()?.modified().ok()?.elapsed().ok())
-        .any(|age| age < WRITING_PERIOD)
+fn segments_written_since(data: &Path, time: SystemTime) -> usize {
+    let files = fs::read_dir(data.join("pg_wal")).into_iter().flatten().flatten();
+    let segments = files.filter_map(|file| file.metadata().ok()).filter(fs::Metadata::is_file);
+    segments.filter(|segment| segment.modified().is_ok_and(|modified| modified > time)).count()
 }

@@ -26,6 +26,8 @@ use crate::services::{ServiceError, Transfer};
 const TRANSACTIONS_TIMEOUT: Duration = Duration::from_millis(700);
 /// The longest wait for the last log of the old data. The replaced files have it too.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait for a standby to stop. One that does not answer is not waited for.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for the server to answer with its new data.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -52,8 +54,11 @@ impl BackupRunner {
         };
 
         if list.last_swap != Some(swap) {
-            if Box::pin(self.convert_side_databases(due, host, &transfer)).await? {
-                list = self.list_copies(host).await?;
+            match Box::pin(self.convert_side_databases(due, host, &transfer, swap.from)).await {
+                Ok(false) => {}
+                Ok(true) => list = self.list_copies(host).await?,
+                Err(error) if list.has(swap.from) => return Err(error.into()),
+                Err(error) => self.log(due, &format!("warning: {error}")).await,
             }
             if !list.has(swap.from) {
                 return Ok(None);
@@ -78,6 +83,15 @@ impl BackupRunner {
         let bytes = list.copies.iter().find(|(copy, _)| *copy == swap.from).map_or(replaced.bytes, |(_, bytes)| *bytes);
         self.report_missing_standby(due, host, bytes).await;
         Ok(Some(replaced.bytes))
+    }
+
+    /// Ends the hold of an attempt whose leader has died. This attempt may have to wait, and prepares the copy again.
+    pub(in crate::data) async fn release_clients(&self, due: &DueOrder) -> io::Result<()> {
+        let stage = self.context.read(|state| state.applications().get(&due.application)?.exchange_stage(&due.service));
+        if stage != Some(ExchangeStage::Holding) {
+            return Ok(());
+        }
+        self.step_exchange(due, ExchangeStage::Unpaired).await
     }
 
     async fn prepare_copy(
@@ -120,6 +134,8 @@ impl BackupRunner {
         }
 
         let live = transfer.live_server().await?;
+        // The primary itself refuses to pause before its standby has stopped. Clients should not wait for that.
+        timeout(STANDBY_TIMEOUT, live.wait_without_standby()).await.unwrap_or(Ok(()))?;
         self.archive_last_log(due).await;
         live.checkpoint().await?;
 
@@ -178,28 +194,31 @@ impl BackupRunner {
     }
 
     /// Turns the copies that format 7 has stored inside the live server into servers, because a swap would take them
-    /// away with it. One that fails stays where it is. Returns true if any was converted.
-    async fn convert_side_databases(&self, due: &DueOrder, host: CopyHost, transfer: &Transfer) -> io::Result<bool> {
+    /// away with it. `last` comes last, so that it can be swapped in place after a failure. True if there were any.
+    async fn convert_side_databases(
+        &self,
+        due: &DueOrder,
+        host: CopyHost,
+        transfer: &Transfer,
+        last: SideDatabase,
+    ) -> io::Result<bool> {
         let listed = self.context.read(|state| server_copies::listed_numbers(state, due.application, &due.service));
-        let mut has_converted = false;
-        for (copy, name) in transfer.live_server().await?.side_databases().await? {
-            if !listed.contains(&copy.number()) {
-                continue;
-            }
+        let mut databases = transfer.live_server().await?.side_databases().await?;
+        databases.retain(|(copy, _)| listed.contains(&copy.number()));
+        databases.sort_by_key(|(copy, _)| *copy == last);
 
+        for (copy, name) in &databases {
             self.log(due, &format!("moving the database `{name}` out of the live server")).await;
-            match Box::pin(self.convert(due, host, transfer, (copy, &name))).await {
-                Ok(()) => {
-                    transfer.discard(copy).await?;
-                    has_converted = true;
-                }
-                Err(error) => {
-                    self.log(due, &format!("warning: `{name}` stays in the live server's files: {error}")).await;
-                    self.copy_task(host, &CopyTask::Discard(copy)).await?;
-                }
+            if let Err(error) = Box::pin(self.convert(due, host, transfer, (*copy, name))).await {
+                self.copy_task(host, &CopyTask::Discard(*copy)).await?;
+                return Err(io::Error::other(format!(
+                    "could not move `{name}` out of the live server: {error}\n\
+                     It is a copy or replaced data, which `pm service backup --delete` deletes"
+                )));
             }
+            transfer.discard(*copy).await?;
         }
-        Ok(has_converted)
+        Ok(!databases.is_empty())
     }
 
     async fn convert(

@@ -14,6 +14,7 @@ use super::{FILES, no_input};
 use crate::data::BackupRunner;
 use crate::data::client::output;
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::ServiceError;
 
 /// The time between two looks at the former primaries of a service. They may have been down at the last look.
 const GATHER_INTERVAL: Duration = Duration::from_secs(600);
@@ -108,11 +109,32 @@ impl BackupRunner {
         self.list_copies(primary).await
     }
 
+    /// Brings the listed copies of a service to its primary, before a former primary is forgotten.
+    pub(crate) async fn gather_copies(&self, service: &ServiceReference) -> io::Result<()> {
+        let ServiceReference { application, service: name } = service;
+        let (primary, numbers) = self.context.read(|state| {
+            (
+                server_copies::host_of(state, *application, name),
+                server_copies::listed_numbers(state, *application, name),
+            )
+        });
+        match primary {
+            Some(primary) if !numbers.is_empty() => self.gather(service, primary).await,
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Moves the copies that the state knows from the partners of a primary to it.
     async fn gather(&self, service: &ServiceReference, primary: CopyHost) -> io::Result<()> {
         let _turn = self.permits.gathering.acquire().await;
         for partner in self.context.read(|state| server_copies::partners(state, primary)) {
             for (copy, bytes) in self.list_copies(partner).await?.copies {
+                // In the other direction, this could delete the copy that a new primary has just got.
+                let current =
+                    self.context.read(|state| server_copies::host_of(state, service.application, &service.service));
+                if current != Some(primary) {
+                    return Err(ServiceError::NotReady("its primary has just changed".to_owned()).into());
+                }
                 if self.context.read(|state| is_needed(state, service, copy)) {
                     self.fetch_copy([partner, primary], copy, bytes).await?;
                 }

@@ -4,6 +4,7 @@
 //! its server must work.
 
 use std::io;
+use std::time::Duration;
 
 use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use common::replication::CAN_PAUSE_SETTING;
@@ -15,6 +16,9 @@ use tokio_postgres::types::ToSql;
 use super::{ServiceRequest, beside, connect, connect_to, extensions, io_error, role_settings};
 use crate::services::account::Account;
 use crate::services::read_only::login_of;
+
+/// The time between two looks for a standby.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A query for the options of `initdb` that give a server the locale of this one. Its columns differ by version.
 const LOCALE_QUERY: &str = "SELECT option FROM pg_database d, to_jsonb(d) AS fields, unnest(ARRAY[
@@ -40,6 +44,7 @@ UNION ALL SELECT 3, format('GRANT %s TO %I%s', roleid::regrole, rolname,
 UNION ALL SELECT 4, format('ALTER ROLE %I %s', rolname, clause) FROM settings JOIN roles ON roles.oid = setrole
     WHERE setdatabase = 0 AND (rolname <> $1::text OR name = 'client_connection_check_interval'
         OR name NOT IN (SELECT name FROM pg_settings WHERE context = 'user'))
+UNION ALL SELECT 4, format('ALTER ROLE ALL %s', clause) FROM settings WHERE setdatabase = 0 AND setrole = 0
 ) AS steps (step, statement) ORDER BY step";
 
 /// A query for what a backup of an earlier release lacks, and so takes from the live database `$1`: its limit, its
@@ -169,6 +174,14 @@ impl LiveServer {
             role_settings::after_conversion(&self.client, self.database(), side_database).await
         };
         statements.await.map_err(|error| io_error(&error))
+    }
+
+    /// Returns when no standby is streaming from this server.
+    pub(crate) async fn wait_without_standby(&self) -> io::Result<()> {
+        while !self.texts("SELECT application_name FROM pg_stat_replication", &[]).await?.is_empty() {
+            host::delay(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Writes what has changed to the disk, so that the next shutdown is short.

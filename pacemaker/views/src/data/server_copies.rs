@@ -42,13 +42,21 @@ fn has_copy_tasks(state: &State, node: NodeId) -> bool {
 
 /// The other responsive servers of a pair. They may have copies from a time when they were the primary.
 pub fn partners(state: &State, primary: CopyHost) -> Vec<CopyHost> {
-    let record = state.applications().get(&primary.server).and_then(|server| server.replication.as_deref());
-    record
-        .into_iter()
-        .flat_map(Replication::members)
+    other_members(state, primary)
         .filter(|node| !state.is_silent(*node) && has_copy_tasks(state, *node))
         .map(|node| CopyHost { node, ..primary })
         .collect()
+}
+
+/// Another server of a pair whose machine does not respond.
+pub fn silent_partner(state: &State, primary: CopyHost) -> Option<NodeId> {
+    other_members(state, primary).find(|node| state.is_silent(*node))
+}
+
+fn other_members(state: &State, primary: CopyHost) -> impl Iterator<Item = NodeId> {
+    let record = state.applications().get(&primary.server).and_then(|server| server.replication.as_deref());
+    // After a failover, the caller's primary is one of the members.
+    record.into_iter().flat_map(Replication::members).filter(move |node| *node != primary.node)
 }
 
 /// The numbers of the copies and the replaced data that users can see.
@@ -56,7 +64,11 @@ pub fn listed_numbers(state: &State, application: ApplicationId, service: &Servi
     let backups = copies::backups_of(state, application, service);
     let number_of = |backup: &Backup| match backup.place {
         BackupLocation::Beside { order, .. } => Some(order),
-        _ => None,
+        BackupLocation::Pacemakers
+        | BackupLocation::Bucket { .. }
+        | BackupLocation::Archive
+        | BackupLocation::ArchiveOf(_)
+        | BackupLocation::ServerOf(_) => None,
     };
     backups.into_iter().flat_map(|backups| &backups.kept).filter_map(number_of).collect()
 }

@@ -10,7 +10,7 @@ use host::directory_size;
 use super::places::Places;
 use super::{base, read_script, run_script};
 use crate::runtimes::server::conversion::ANALYZE_SCRIPT;
-use crate::runtimes::server::postgres::{major_of_data, program_for};
+use crate::runtimes::server::postgres::{check_shut_down, major_of_data, program_for};
 use crate::runtimes::server::run;
 use crate::runtimes::server::side_server::{Clients, SideServer, UNFLUSHED};
 
@@ -50,6 +50,8 @@ pub(super) fn finish(places: &Places, target: &CopyDatabase) -> io::Result<CopyR
     let data = copy.partial_path().ok_or_else(|| io::Error::other("the loaded data is missing on its machine"))?;
 
     copy.fill(&data, || {
+        // A load flushes nothing, so a crash would have lost rows without an error.
+        check_shut_down(&data)?;
         let server = SideServer::start(&copy.server(&data, Clients::Administrator, load_settings(places)))?;
         server.administer(|access| {
             access.reopen(&target.database)?;

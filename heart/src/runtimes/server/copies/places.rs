@@ -10,7 +10,7 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use common::server_copies::{CopyList, CopyPurpose, FileSwap, NewCopy, SideDatabase};
@@ -36,6 +36,8 @@ pub(super) const SWAP_FILE: &str = "paasmaker-swap.json";
 pub(super) const STOP_FILE: &str = "stop";
 /// The time between two attempts to lock a copy.
 pub(super) const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The longest wait for a copy to stop, or for an aborted task to end.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 /// The size of an empty server, with its first log.
 const EMPTY_SERVER_BYTES: u64 = 64 << 20;
 
@@ -126,7 +128,8 @@ impl Places {
         create_private_directory(&directory)?;
         let lock = File::open(&directory)?;
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(LockedCopy { places: self, copy, lock })),
+            // The last holder may have been killed in an exchange.
+            Ok(()) => self.name_replaced_data().map(|()| Some(LockedCopy { places: self, copy, lock })),
             Err(Errno::WOULDBLOCK) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -134,13 +137,15 @@ impl Places {
 
     /// Locks a copy. If it is running, it stops, and its sessions end.
     pub(super) fn lock(&self, copy: SideDatabase) -> io::Result<LockedCopy<'_>> {
-        loop {
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        while Instant::now() < deadline {
             if let Some(locked) = self.try_lock(copy)? {
                 return Ok(locked);
             }
             File::create(socket_directory(copy)?.join(STOP_FILE))?;
             thread::park_timeout(LOCK_POLL_INTERVAL);
         }
+        Err(io::Error::other("another task still uses the copy"))
     }
 
     /// The space that must stay free on the disk of a copy.

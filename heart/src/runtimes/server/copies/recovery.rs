@@ -15,7 +15,7 @@ use super::base::{self, ReadableBase};
 use super::places::{LockedCopy, Places};
 use crate::runtimes::server::conversion::{COLLATION_VERSIONS, REINDEX_SCRIPT};
 use crate::runtimes::server::dump::ServerAccess;
-use crate::runtimes::server::postgres::{CONTROL_FILE, control_field, program_for};
+use crate::runtimes::server::postgres::{CONTROL_FILE, check_shut_down, program_for};
 use crate::runtimes::server::run;
 use crate::runtimes::server::side_server::{Clients, SideServer, UNFLUSHED};
 use crate::runtimes::server::unpack::{ReplayTarget, begin_replay, target_at, unpack};
@@ -157,9 +157,7 @@ fn count_contents(access: &ServerAccess<'_>, database: &str) -> io::Result<Strin
 /// Gives stopped data a new system identifier and an empty log, which no longer has anything of the original.
 fn renew_identity(program: &Path, data: &Path) -> io::Result<()> {
     // With any other state, the log would still be needed.
-    if control_field(data, "Database cluster state:")? != "shut down" {
-        return Err(io::Error::other("PostgreSQL did not shut down cleanly"));
-    }
+    check_shut_down(data)?;
 
     // The identifier is the first field. `pg_resetwal` keeps it, and corrects the checksum. SQL shows it as signed.
     let identifier = getrandom::u64().map_err(io::Error::other)? >> 1;

@@ -10,7 +10,7 @@ use std::{env, thread};
 
 use common::server_copies::CopyDatabase;
 use common::toolchain::PROGRAMS_CREDENTIAL;
-use host::{Interval, remove_if_present};
+use host::remove_if_present;
 use serde_json::json;
 
 use super::loading::load_settings;
@@ -19,7 +19,7 @@ use crate::runtimes::server::postgres::{VERSION_FILE, major_of_data, program_for
 use crate::runtimes::server::side_server::{Clients, PORT, SideServer, WORKING_DIRECTORY, remove_socket};
 
 /// The time without sessions after which a copy stops. Starting it again takes less than a second.
-const IDLE_LIMIT: Interval = Interval::new("copy_idle", Duration::from_secs(60));
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// The time between two looks for sessions, each of which reads the list of processes.
 const SESSIONS_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two looks for a task that needs the copy.
@@ -64,7 +64,7 @@ fn run_until_idle(copy: &LockedCopy<'_>, database: &str, sockets: &Path) -> io::
     let wanted = sockets.join(WANTED_FILE);
     let mut used_at = Instant::now();
     let mut checked_at = used_at;
-    while !stop.exists() && used_at.elapsed() < IDLE_LIMIT.get() {
+    while !stop.exists() && used_at.elapsed() < IDLE_LIMIT {
         thread::park_timeout(STOP_POLL_INTERVAL);
         server.check_running()?;
 

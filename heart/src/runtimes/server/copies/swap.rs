@@ -17,11 +17,14 @@ use super::recovery::LOCK_OUT_SCRIPT;
 use super::{read_script, run_script};
 use crate::runtimes::server::conversion::convert;
 use crate::runtimes::server::pause::Pause;
-use crate::runtimes::server::postgres::major_of_data;
+use crate::runtimes::server::postgres::{REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data};
 use crate::runtimes::server::side_server::{Clients, SideServer};
 
 /// The files in which an administrator may have changed the settings of the live server.
 const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf"];
+
+/// The most swaps that a standby can miss. After more, it sets its data aside as if it were of another database.
+const REPLACED_MAX: usize = 20;
 
 /// Gives a copy the place, the accounts, the version and the settings of the live server.
 pub(super) fn prepare(places: &Places, swap: FileSwap, database: &str) -> io::Result<()> {
@@ -47,8 +50,20 @@ pub(super) fn prepare(places: &Places, swap: FileSwap, database: &str) -> io::Re
         }
     }
 
+    record_replaced(&live, &data)?;
     write_private(&data.join(SWAP_FILE), &serde_json::to_vec(&swap)?)?;
     sync_directory(&data)
+}
+
+/// Lets a standby of the live data, or of data before it, know that its copy was replaced on purpose.
+fn record_replaced(live: &Path, data: &Path) -> io::Result<()> {
+    let earlier = match fs::read_to_string(live.join(REPLACED_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        text => text?,
+    };
+    let system = control_field(live, SYSTEM_IDENTIFIER_LABEL)?;
+    let systems: Vec<&str> = std::iter::once(system.as_str()).chain(earlier.lines()).take(REPLACED_MAX).collect();
+    write_private(&data.join(REPLACED_FILE), systems.join("\n").as_bytes())
 }
 
 /// Upgrades a copy from before an upgrade of the live server.

@@ -1,6 +1,6 @@
 //! Answers the requests of the leader and of the other server.
 
-use std::io;
+use std::{fs, io};
 
 use common::id::NodeId;
 use common::replication::{Lineage, ServerDuty, ServerRole, ServerStatus, SupervisorRequest};
@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::member::{Member, grant_expiry, query_failed};
 use crate::machine::clock::BootTime;
+use crate::runtimes::server::postgres::REPLACED_FILE;
 
 /// A query for the fields of a [`Lineage`]. The first timeline has no history file.
 const LINEAGE_QUERY: &str = "SELECT system_identifier::text, \
@@ -79,5 +80,9 @@ async fn describe(member: &Member) -> io::Result<Option<Lineage>> {
     }
     let client = member.connect().await.map_err(query_failed)?;
     let row = client.query_one(LINEAGE_QUERY, &[]).await.map_err(query_failed)?;
-    Ok(Some(Lineage { system: row.get(0), history: row.get(1), bytes: row.get::<_, i64>(2).unsigned_abs() }))
+    let replaced = match fs::read_to_string(member.live_dir().join(REPLACED_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        text => text?.lines().map(str::to_owned).collect(),
+    };
+    Ok(Some(Lineage { system: row.get(0), history: row.get(1), replaced, bytes: row.get::<_, i64>(2).unsigned_abs() }))
 }

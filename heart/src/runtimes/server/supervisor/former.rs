@@ -10,12 +10,10 @@ use common::wal_archive::position;
 use host::{blocking, remove_if_present, sync_directory};
 
 use super::member::{FORCED_FILE, Member, log, standby_signal};
-use crate::runtimes::server::postgres::{CONTROL_FILE, LIVE_DIRECTORY, control_field, tool_command};
+use crate::runtimes::server::postgres::{
+    CONTROL_FILE, LIVE_DIRECTORY, SYSTEM_IDENTIFIER_LABEL, check_shut_down, control_field, tool_command,
+};
 
-/// The file that says that a standby's primary may have got other data on purpose.
-pub(super) const SUPERSEDED_FILE: &str = "superseded";
-/// The line of the control file that identifies a database and all its copies.
-const SYSTEM_IDENTIFIER_LABEL: &str = "Database system identifier:";
 /// The most bytes between the start of a checkpoint's record and the next record, with the header of a page.
 const CHECKPOINT_MAX_BYTES: u64 = 200;
 /// The length of a log segment's name, and of the timeline at its beginning.
@@ -38,8 +36,7 @@ enum Divergence {
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
     let data = &member.settings.data;
     let live = member.live_dir();
-    let is_superseded = data.join(SUPERSEDED_FILE).exists() && standby_signal(&live).exists();
-    let is_foreign = !is_superseded && may_be_foreign(&live, &successor.system);
+    let is_foreign = !is_superseded(&live, successor) && may_be_foreign(&live, &successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE_DIRECTORY}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
@@ -76,8 +73,17 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     Ok(false)
 }
 
+/// True for a standby's copy of data that a restore has replaced on the primary, which keeps that data itself.
+pub(super) fn is_superseded(data: &Path, primary: &Lineage) -> bool {
+    if primary.replaced.is_empty() || !standby_signal(data).exists() {
+        return false;
+    }
+    control_field(data, SYSTEM_IDENTIFIER_LABEL)
+        .is_ok_and(|own| own != primary.system && primary.replaced.contains(&own))
+}
+
 /// True if the data is of another database than `system`, or if it is a former primary's and cannot be checked.
-pub(super) fn may_be_foreign(data: &Path, system: &str) -> bool {
+fn may_be_foreign(data: &Path, system: &str) -> bool {
     if matches!(data.join(CONTROL_FILE).try_exists(), Ok(false)) {
         return false;
     }
@@ -102,7 +108,7 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
     let checkpoint = control_field(data, "Latest checkpoint location:").ok().as_deref().and_then(position);
     let distance = position(fork).zip(checkpoint).and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
     let has_handed_over = distance.is_some_and(|bytes| (1..=CHECKPOINT_MAX_BYTES).contains(&bytes));
-    if has_handed_over && control_field(data, "Database cluster state:").is_ok_and(|state| state == "shut down") {
+    if has_handed_over && check_shut_down(data).is_ok() {
         return Ok(Divergence::None);
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
 use common::wal_archive::SLOT;
-use host::{remove_if_present, write_private};
 use node::supervisor::call;
 use tokio::time::Instant;
 
@@ -42,11 +41,13 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
     loop {
         let attempt = async {
             let is_damaged = major_of_data(&member.live_dir()).is_err();
-            let superseded = member.settings.data.join(former::SUPERSEDED_FILE);
-            if superseded.exists() {
-                let lineage = wait_for_primary(member, primary).await;
-                can_stream &= !former::may_be_foreign(&member.live_dir(), &lineage.system);
+            if describe(member, primary)
+                .await
+                .is_some_and(|lineage| former::is_superseded(&member.live_dir(), &lineage))
+            {
+                can_stream = false;
             }
+
             if !can_stream || is_damaged || !standby_signal(&member.live_dir()).exists() {
                 let lineage = wait_for_primary(member, primary).await;
                 if !former::rejoin(member, &lineage).await? {
@@ -55,7 +56,6 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
                 can_stream = true;
             }
 
-            remove_if_present(&superseded)?;
             postgres.start(member, Mode::Standby(primary)).await?;
             let mut has_streamed = false;
             tokio::select! {
@@ -80,10 +80,9 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
 
 /// Stops while the primary gets other data. This copy stays until a new one is complete.
 pub(super) async fn halt(member: &Member, postgres: &mut Postgres) -> Infallible {
-    if let Err(error) = write_private(&member.settings.data.join(former::SUPERSEDED_FILE), b"") {
-        log(&format!("could not record that this copy is outdated, so it will be set aside: {error}"));
-    }
     step_down(member, postgres).await;
+    member.set_stage(ServerStage::Halted);
+
     std::future::pending().await
 }
 
@@ -94,8 +93,7 @@ pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Pa
 
     let delete = async || {
         former::rejoin(member, &lineage).await?;
-        copy::delete_data(member).await?;
-        remove_if_present(&member.settings.data.join(former::SUPERSEDED_FILE))
+        copy::delete_data(member).await
     };
     while let Err(error) = delete().await {
         member.fail(format!("could not delete its copy of the data: {error}"));

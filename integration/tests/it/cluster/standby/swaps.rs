@@ -95,14 +95,14 @@ impl Pair {
     async fn wait_for_step(&self, order: u64, step: Step, (primary, standby): (u8, u8)) -> Result<()> {
         let copies = self.directory(primary).join("copies");
         let replaced = copies.join(format!("old-{order}"));
-        let sign = match step {
-            Step::Loaded => copies.join(format!("new-{order}")),
-            Step::Prepared => copies.join(format!("new-{order}/{SWAP_FILE}")),
-            Step::Unpaired => self.directory(standby).join("superseded"),
-            Step::Exchanged => replaced.clone(),
+        let has_passed = || match step {
+            Step::Loaded => copies.join(format!("new-{order}")).exists(),
+            Step::Prepared => copies.join(format!("new-{order}/{SWAP_FILE}")).exists(),
+            Step::Unpaired => !self.directory(standby).join("postgres/postmaster.pid").exists(),
+            Step::Exchanged => replaced.exists(),
         };
 
-        let is_reached = || std::future::ready((sign.exists() || replaced.exists()).then_some(()));
+        let is_reached = || std::future::ready((has_passed() || replaced.exists()).then_some(()));
         eventually(&format!("the swap is {step:?}"), is_reached).await
     }
 

@@ -173,6 +173,15 @@ impl LogCommand for StepReplication {
             }
         }
 
+        let owner = server
+            .serves
+            .as_ref()
+            .and_then(|served| Some((change.state.applications.get(&served.application)?, served)));
+        let is_exchanging = owner.is_some_and(|(owner, served)| owner.exchange_stage(&served.service).is_some());
+        if is_exchanging && self.step == ReplicationStep::Pair {
+            return Err(stale("the primary is getting other data"));
+        }
+
         let has_new_roles = apply_step(&mut record, &self.step, &mut primary)?;
         if record.members().any(|node| !change.state.is_node(node)) {
             return Err(stale("the node was removed"));

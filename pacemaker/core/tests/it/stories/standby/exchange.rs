@@ -41,7 +41,7 @@ fn primary_watches_its_standby_until_that_has_stopped_in_the_new_epoch() {
     let (mut fixture, standby, old_epoch) = Fixture::exchanging();
     let primary = fixture.primary;
     let is_watching = |fixture: &Fixture| matches!(fixture.duty_of(primary), Some(ServerDuty::Alone(Some(_))));
-    let stopped = [(primary, ServerStage::Serving), (standby, ServerStage::Waiting)];
+    let stopped = [(primary, ServerStage::Serving), (standby, ServerStage::Halted)];
 
     fixture.round(&[(primary, ServerStage::Serving), (standby, ServerStage::Streaming)]);
     assert!(is_watching(&fixture));
@@ -95,6 +95,7 @@ fn late_steps_cannot_make_the_standby_a_successor_during_an_exchange() {
         (old_epoch, ReplicationStep::Pair),
         (old_epoch, ReplicationStep::Confirm),
         (old_epoch, promote.clone()),
+        (epoch, ReplicationStep::Pair),
         (epoch, ReplicationStep::Confirm),
         (epoch, promote),
     ];

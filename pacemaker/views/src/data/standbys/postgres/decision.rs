@@ -63,7 +63,8 @@ impl ServerNodeReports {
 
         for (node, status) in responses {
             let is_healthy = status.as_ref().is_some_and(|status| {
-                let is_following = matches!(status.stage, ServerStage::Copying | ServerStage::Streaming);
+                let is_following =
+                    matches!(status.stage, ServerStage::Copying | ServerStage::Streaming | ServerStage::Halted);
                 let waits_for_primary = !has_primary && !status.is_primary;
                 status.trouble.is_none() && (status.stage.is_up() || is_following || waits_for_primary)
             });
@@ -201,7 +202,7 @@ impl Pair<'_> {
     /// True if the standby has stopped its PostgreSQL, or does not respond.
     fn has_standby_stopped(&self) -> bool {
         let status = self.record.standby.and_then(|standby| self.reports.status(standby));
-        status.is_none_or(|status| status.epoch == self.record.epoch && status.stage == ServerStage::Waiting)
+        status.is_none_or(|status| status.epoch == self.record.epoch && status.stage == ServerStage::Halted)
     }
 
     fn next_step(&self) -> Option<ReplicationStep> {
