@@ -1,4 +1,4 @@
-"""A `pm dev` of the judge, and the two ways to use it from a script: `pm` without a terminal, and the API."""
+"""A `pm dev` of a judge, and the two ways to use it from a script: `pm` without a terminal, and the API."""
 
 import json
 import os
@@ -39,6 +39,16 @@ class Outcome:
         if not self.is_success:
             raise JudgeError(" ".join(self.text.split())[-200:])
         return self
+
+
+@dataclass(frozen=True)
+class ClusterOptions:
+    # Further arguments of `pm dev`.
+    arguments: tuple[str, ...] = ("--toolchains", "off")
+    command_seconds: int = TIMEOUT_SECONDS
+
+
+DEFAULT_OPTIONS = ClusterOptions()
 
 
 def wait_until(condition: Callable[[], object], seconds: float = TIMEOUT_SECONDS) -> bool:
@@ -87,20 +97,24 @@ def reserve_ports() -> socket.socket:
 
 
 class Cluster:
-    def __init__(self, program: Path, directory: Path, first_port: int) -> None:
+    def __init__(self, program: Path, directory: Path, first_port: int, options: ClusterOptions) -> None:
         self.program = program
         self.directory = directory
+        self.options = options
         self.api_port = first_port + 1
         self.router_port = first_port + 2
         self.bucket_port = first_port + 3
+        self.https_port = first_port + 4
         self.instance_ports = f"{first_port + 10}-{first_port + FIRST_PORTS.step - 1}"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("PM_")}
         self.environment |= {"XDG_CONFIG_HOME": str(directory / "config"), "no_proxy": "*", "NO_PROXY": "*"}
         self.start()
 
     def start(self) -> None:
-        arguments = ["--no-browser", "--toolchains", "off", "--instance-ports", self.instance_ports]
+        arguments = ["--no-browser", *self.options.arguments, "--instance-ports", self.instance_ports]
         arguments += ["--api-port", str(self.api_port), "--router-port", str(self.router_port)]
+        if "--tls" in arguments:
+            arguments += ["--https-port", str(self.https_port)]
         with (self.directory / "dev.log").open("a") as log:
             self.process = subprocess.Popen(
                 [self.program, "dev", *arguments],
@@ -148,7 +162,7 @@ class Cluster:
                 stderr=subprocess.STDOUT,
                 # An export of Redis is not text.
                 errors="surrogateescape",
-                timeout=TIMEOUT_SECONDS,
+                timeout=self.options.command_seconds,
             )
         except subprocess.TimeoutExpired as error:
             raise JudgeError(f"`{' '.join(command[1:])}` did not end") from error
@@ -180,10 +194,10 @@ class Cluster:
 
 
 @contextmanager
-def start_cluster(program: Path, directory: Path) -> Iterator[Cluster]:
+def start_cluster(program: Path, directory: Path, options: ClusterOptions = DEFAULT_OPTIONS) -> Iterator[Cluster]:
     directory.mkdir(exist_ok=True)
     with reserve_ports() as reservation:
-        cluster = Cluster(program, directory, reservation.getsockname()[1])
+        cluster = Cluster(program, directory, reservation.getsockname()[1], options)
         try:
             cluster.wait_until_ready()
             yield cluster
