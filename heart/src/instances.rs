@@ -16,7 +16,7 @@ pub(crate) mod nudges;
 pub(crate) mod one_off;
 pub mod plan;
 pub mod sandbox_planner;
-mod server_copies;
+pub(crate) mod server_copies;
 pub(crate) mod sessions;
 pub(crate) mod shared_directories;
 pub(crate) mod snapshot;
