@@ -34,8 +34,8 @@ fn tls_failure(error: &Error) -> Option<TlsFailure> {
         Error::Io(IoError::Tls(_)) => Some(TlsFailure::Unusable),
         // A handshake fails with these kinds, for example if the server has only TLS 1.1.
         Error::Io(IoError::Io(error)) => {
-            let is_handshake = matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof);
-            is_handshake.then_some(TlsFailure::Unusable)
+            let kinds = [io::ErrorKind::InvalidData, io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
+            kinds.contains(&error.kind()).then_some(TlsFailure::Unusable)
         }
         _ => None,
     }
