@@ -162,6 +162,11 @@ fn volumes(definition: &Definition) -> impl Iterator<Item = &Volume> {
     definition.types().filter_map(|spec| spec.runtime.image()).flat_map(|image| &image.volumes)
 }
 
+/// True if no process sees the kept paths of the package, even if the definition still lists them.
+fn has_only_images(definition: &Definition) -> bool {
+    definition.code.is_some() && definition.types().all(|spec| spec.runtime.image().is_some())
+}
+
 fn sql_database(definition: &Definition) -> Option<&ServiceSpec> {
     definition.used_services().find(|spec| {
         service::server(spec.plugin.as_str()).is_some_and(|server| [POSTGRES, MYSQL].contains(&server.shared))
@@ -205,6 +210,12 @@ fn endangered_paths(running: &Definition, wanted: &Definition, application: &str
             format!(
                 "the release has a volume instead of `{path}`. Only a safe update copies the files there, and it sets \
                  aside what that volume has already"
+            )
+        } else if !path.is_in_image() && has_only_images(wanted) && !has_only_images(running) {
+            format!(
+                "the release runs only images, which do not see `{path}`. The data stays: \
+                 `pm service export {application} {}` reads it",
+                common::application::keep::SERVICE
             )
         } else if !path.is_in(wanted.kept_paths()) {
             format!(

@@ -1,6 +1,7 @@
 //! Changes that open access, revive a secret or leave data behind.
 
 use common::api::comparison::{Difference, Part, Risk};
+use common::application::keep::KeptPath;
 use common::id::VersionNumber;
 use common::instance::InstanceState;
 use common::manifest::runtime::IMAGE;
@@ -13,8 +14,8 @@ use pacemaker_views::definition::previous_code;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, PREVIEW, application, definition, deploy, edit, manifest, processes, requests, run, submit, type_name,
-    world_offering, world_with,
+    DEFAULT, PREVIEW, application, definition, deploy, edit, image_manifest, manifest, processes, requests, run,
+    submit, type_name, world_offering, world_with,
 };
 use crate::crons::world::cron;
 use crate::world::World;
@@ -228,6 +229,34 @@ fn renaming_a_volume_leaves_its_files_behind() {
     deploy(&mut world, DEFAULT, &with_volume("pages"));
 
     let comparison = deploy(&mut world, DEFAULT, &with_volume("articles"));
+
+    assert_eq!(risks(&comparison), [(Risk::LosesData, Part::Volume, "pages")]);
+}
+
+#[test]
+fn switch_to_an_image_leaves_kept_files_behind() {
+    let mut by_manifest = world_offering(66, IMAGE, &["1", "network"]);
+    deploy(&mut by_manifest, DEFAULT, &manifest("keep: [data]", "", ""));
+    // The next release still lists a path of `pm keep`.
+    let mut by_command = world_offering(66, IMAGE, &["1", "network"]);
+    deploy(&mut by_command, DEFAULT, &manifest("", "", ""));
+    edit(&mut by_command, |wanted| wanted.keep.push(KeptPath::try_from("data".to_owned()).unwrap()));
+
+    for mut world in [by_manifest, by_command] {
+        let switch = deploy(&mut world, DEFAULT, &image_manifest(1));
+        let later = deploy(&mut world, DEFAULT, &image_manifest(2));
+
+        assert_eq!(risks(&switch), [(Risk::LosesData, Part::KeptPath, "data")]);
+        assert_eq!(risks(&later), []);
+    }
+}
+
+#[test]
+fn switch_from_an_image_leaves_its_volumes_behind() {
+    let mut world = world_offering(66, IMAGE, &["1", "network"]);
+    deploy(&mut world, DEFAULT, &with_volume("pages"));
+
+    let comparison = deploy(&mut world, DEFAULT, &manifest("keep: [pages]", "", ""));
 
     assert_eq!(risks(&comparison), [(Risk::LosesData, Part::Volume, "pages")]);
 }
