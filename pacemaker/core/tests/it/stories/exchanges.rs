@@ -59,7 +59,7 @@ fn shop_with_borrower() -> (World, ApplicationId) {
     let (mut world, mut spec) = shop(1493, POSTGRES);
     spec.instance_types[0].sandbox.has_own_network = true;
     for number in 1..=3 {
-        describe(&mut world, number, &[Capability::Network]);
+        describe(&mut world, number, &[Capability::Images, Capability::Network]);
     }
 
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
