@@ -102,9 +102,6 @@ pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
 /// own network, or the address to which their server has moved.
 pub const FORWARDED: &str = "forwarded";
 
-/// The key that is `true` in the credentials of an offered server that has TLS.
-pub const TLS: &str = "tls";
-
 /// The key that marks the copy of credentials which another application's manifest has written by hand.
 pub const HAND_WRITTEN: &str = "pm-hand-written";
 

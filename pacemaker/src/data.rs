@@ -248,7 +248,7 @@ impl BackupRunner {
     /// Tries an order once, and returns what was stored.
     async fn execute(&self, attempt: Attempt<'_>) -> Result<Option<StoredObject>, ServiceError> {
         let due = attempt.due;
-        self.release_clients(due).await?;
+        self.server_copies().release_clients(due).await?;
         self.empty_broken_server(due).await?;
         self.wait_until_ready(due).await?;
 

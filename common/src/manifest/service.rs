@@ -20,6 +20,9 @@ pub use self::postgres::{POSTGRES, POSTGRES_BACKUP_START, POSTGRES_SETTINGS, POS
 pub use self::redis::REDIS;
 pub use crate::application::{ATTACHED, FILESYSTEM, PARAMETERS};
 
+/// The key that is `true` in the credentials of an offered server that has TLS.
+pub const TLS_CREDENTIAL: &str = "tls";
+
 /// Where processes see the directories of directory services.
 pub const DIRECTORIES: &str = "/data";
 

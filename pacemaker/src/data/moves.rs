@@ -65,7 +65,7 @@ impl BackupRunner {
 
     /// Copies the files while the application runs, stops it, and copies the rest.
     async fn stream_move(&self, due: &DueOrder, moves: Move) -> io::Result<()> {
-        self.prepare_copies_for_move(due).await?;
+        self.server_copies().prepare_copies_for_move(due).await?;
         // An earlier attempt may have stopped the application.
         self.propose(Command::RecordLoaded(RecordLoaded { is_undone: true, ..RecordLoaded::of(due) })).await?;
         let tasks: [&[&str]; 2] = [&["send"], &["receive"]];

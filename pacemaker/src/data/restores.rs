@@ -87,7 +87,7 @@ impl BackupRunner {
         };
         let Swap { from, keep, is_part } = swap;
         let exchanged = match self.copy_host(due) {
-            Some(host) => Box::pin(self.swap_copy(due, host, FileSwap { from, keep })).await?,
+            Some(host) => Box::pin(self.server_copies().swap_copy(due, host, FileSwap { from, keep })).await?,
             None => None,
         };
         let size = if exchanged.is_some() {
@@ -172,7 +172,7 @@ impl BackupRunner {
 
         let purpose = if due.order.replaces_data() { CopyPurpose::Swap } else { CopyPurpose::Inspection };
         let wanted = WantedCopy { host, source: backup, purpose, is_schema_only: false };
-        Ok(Some(Box::pin(self.make_copy(&attempt, wanted)).await?.bytes))
+        Ok(Some(Box::pin(self.server_copies().make_copy(&attempt, wanted)).await?.bytes))
     }
 
     /// Loads a backup into the live server, or next to the live directory.
@@ -367,7 +367,7 @@ impl BackupRunner {
     pub(super) async fn discard(&self, due: &DueOrder, databases: &[SideDatabase]) -> io::Result<()> {
         if let Some(host) = self.copy_host(due) {
             for copy in databases {
-                self.discard_copy(host, *copy).await?;
+                self.server_copies().discard_copy(host, *copy).await?;
             }
         }
 

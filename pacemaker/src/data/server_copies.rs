@@ -53,16 +53,28 @@ pub(crate) struct CopyClient {
     pub(crate) arguments: Vec<String>,
 }
 
+/// The leader's work on the copies of managed PostgreSQL servers.
+#[derive(Clone, Copy)]
+pub(crate) struct ServerCopies<'a> {
+    runner: &'a BackupRunner,
+}
+
 impl BackupRunner {
     /// The primary of an order's service, if its copies are servers of their own.
     pub(super) fn copy_host(&self, due: &DueOrder) -> Option<CopyHost> {
         self.context.read(|state| server_copies::host_of(state, due.application, &due.service))
     }
 
+    pub(crate) const fn server_copies(&self) -> ServerCopies<'_> {
+        ServerCopies { runner: self }
+    }
+}
+
+impl ServerCopies<'_> {
     /// Makes the copy of an order, from files if its source has them.
     pub(super) async fn make_copy(&self, attempt: &Attempt<'_>, wanted: WantedCopy<'_>) -> io::Result<CopyReport> {
         let due = attempt.due;
-        let live = Transfer::new(due.application, &due.service, &self.context)?.live_server().await?;
+        let live = Transfer::new(due.application, &due.service, &self.runner.context)?.live_server().await?;
         let source = wanted.source;
         let new = NewCopy {
             target: CopyDatabase { copy: SideDatabase::Loaded(due.order.order), database: live.database().to_owned() },
@@ -70,19 +82,25 @@ impl BackupRunner {
             purpose: wanted.purpose,
         };
 
-        if let Some(origin) = self.context.read(|state| server_copies::origin_of(state, due, source)) {
-            let recovery = recovery::FileRecovery { runner: self, due, wanted, origin, major: live.major().await? };
+        if let Some(origin) = self.runner.context.read(|state| server_copies::origin_of(state, due, source)) {
+            let recovery =
+                recovery::FileRecovery { runner: self.runner, due, wanted, origin, major: live.major().await? };
             match Box::pin(recovery.run(&new)).await {
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                    self.log(due, &format!("copying the data as a dump, because {error}")).await;
+                    self.runner.log(due, &format!("copying the data as a dump, because {error}")).await;
                 }
                 recovered => return recovered,
             }
         }
 
-        let dump = self.open_dump(attempt, source).await?;
-        let load =
-            loading::DumpLoad { runner: self, due, host: wanted.host, new, is_schema_only: wanted.is_schema_only };
+        let dump = self.runner.open_dump(attempt, source).await?;
+        let load = loading::DumpLoad {
+            runner: self.runner,
+            due,
+            host: wanted.host,
+            new,
+            is_schema_only: wanted.is_schema_only,
+        };
         Box::pin(load.run(dump, Vec::new())).await
     }
 
@@ -90,7 +108,7 @@ impl BackupRunner {
     pub(crate) async fn open_copy(&self, service: &ServiceReference, number: u64) -> io::Result<Option<CopyClient>> {
         let ServiceReference { application, service: name } = service;
         let copy = SideDatabase::Loaded(number);
-        let host = self.context.read(|state| {
+        let host = self.runner.context.read(|state| {
             let is_listed = server_copies::listed_numbers(state, *application, name).contains(&number);
             if is_listed { server_copies::host_of(state, *application, name) } else { None }
         });
@@ -101,25 +119,25 @@ impl BackupRunner {
             return Ok(None);
         }
 
-        let database = Transfer::new(*application, name, &self.context)?.address()?.name;
+        let database = Transfer::new(*application, name, &self.runner.context)?.address()?.name;
         let target = CopyDatabase { copy, database };
         let server = self.serve_copy(host, &target).await?;
         // The copy stops by itself when it is idle.
         host::spawn(server.finish());
 
-        let instance = self.one_offs.prepare_for_copies(host, CopyAccess::Sockets).map_err(not_started)?;
+        let instance = self.runner.one_offs.prepare_for_copies(host, CopyAccess::Sockets).map_err(not_started)?;
         let arguments = arguments_of(&CopyTask::Client { target, arguments: vec!["shell".to_owned()] })?;
         Ok(Some(CopyClient { instance, arguments }))
     }
 
     /// Deletes a copy on the primary, and on the servers that may have been the primary.
     pub(super) async fn discard_copy(&self, primary: CopyHost, copy: SideDatabase) -> io::Result<()> {
-        let partners = self.context.read(|state| server_copies::partners(state, primary));
+        let partners = self.runner.context.read(|state| server_copies::partners(state, primary));
         for host in std::iter::once(primary).chain(partners) {
             self.copy_task(host, &CopyTask::Discard(copy)).await?;
         }
 
-        match self.context.read(|state| server_copies::silent_partner(state, primary)) {
+        match self.runner.context.read(|state| server_copies::silent_partner(state, primary)) {
             Some(node) => {
                 Err(ServiceError::NotReady(format!("node {node} may have it too, and does not respond")).into())
             }
@@ -129,7 +147,7 @@ impl BackupRunner {
 
     /// Puts all copies of a server into its own directory, before that moves to another node.
     pub(super) async fn prepare_copies_for_move(&self, due: &DueOrder) -> io::Result<()> {
-        let host = self.context.read(|state| {
+        let host = self.runner.context.read(|state| {
             let served = state.applications().get(&due.application)?.serves.as_ref()?;
             let has_copies = !server_copies::listed_numbers(state, served.application, &served.service).is_empty();
             if has_copies { server_copies::host_of(state, served.application, &served.service) } else { None }
@@ -175,7 +193,7 @@ impl BackupRunner {
         let input = stream::iter([Ok(serde_json::to_vec(script)?.into())]).boxed();
         let output = self.feed_task(host, FILES, task, input).await?;
         if !output.warnings.is_empty() {
-            self.log(due, output.warnings.trim_end()).await;
+            self.runner.log(due, output.warnings.trim_end()).await;
         }
         Ok(output)
     }
@@ -202,8 +220,8 @@ impl BackupRunner {
         task: &CopyTask,
         input: Content,
     ) -> io::Result<RunningTask> {
-        let instance = self.one_offs.prepare_for_copies(host, access).map_err(not_started)?;
-        self.one_offs.run_prepared(instance, arguments_of(task)?, input).await.map_err(not_started)
+        let instance = self.runner.one_offs.prepare_for_copies(host, access).map_err(not_started)?;
+        self.runner.one_offs.run_prepared(instance, arguments_of(task)?, input).await.map_err(not_started)
     }
 }
 

@@ -245,7 +245,7 @@ impl Standbys {
             let backups = self.backups.clone();
             let served = served.clone();
             host::spawn(async move {
-                let Err(error) = Box::pin(backups.gather_copies(&served)).await else {
+                let Err(error) = Box::pin(backups.server_copies().gather_copies(&served)).await else {
                     return true;
                 };
                 tracing::warn!(application = %served.application, %error, "could not fetch copies from a retired server");

@@ -256,7 +256,8 @@ async fn open_copy(api: &Api, application: ApplicationId, run_request: &RunReque
         return Ok(None);
     };
 
-    let opened = Box::pin(api.backups().open_copy(&ServiceReference { application, service }, number)).await;
+    let opened =
+        Box::pin(api.backups().server_copies().open_copy(&ServiceReference { application, service }, number)).await;
     opened.map_err(|error| Failure::conflict("run_failed", "Could not start the copy.", format!("{error}.")))
 }
 

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use common::credentials::TLS;
 use common::digest::Digest;
+use common::manifest::service::TLS_CREDENTIAL;
 use common::secret::Secret;
 use serde_json::{Map, Value, json};
 
@@ -86,7 +86,7 @@ impl Account {
     /// the certificate.
     pub(super) fn add_tls(&self, mut credentials: Map<String, Value>) -> Map<String, Value> {
         if self.uses_tls {
-            credentials.insert(TLS.to_owned(), true.into());
+            credentials.insert(TLS_CREDENTIAL.to_owned(), true.into());
         }
         credentials
     }

@@ -2,14 +2,14 @@
 
 use std::process::Command;
 
-use common::credentials::TLS;
+use common::manifest::service::TLS_CREDENTIAL;
 
 use super::Database;
 use crate::error::ToolError;
 use crate::{ClientTask, failed};
 
 pub(super) fn is_required(database: &Database) -> bool {
-    database.text(TLS) == "true"
+    database.text(TLS_CREDENTIAL) == "true"
 }
 
 /// Sets the mode of PostgreSQL's programs, unless the application has chosen a stricter mode.

@@ -1,8 +1,7 @@
 //! Redis.
 
-use super::{ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind};
+use super::{ClientPrograms, DatabaseKind, ExportedData, Server, ServiceKind, TLS_CREDENTIAL};
 use crate::application::StopSignal;
-use crate::credentials::TLS;
 
 /// Keys with their own prefix on a Redis server.
 pub const REDIS: &str = "paasmaker.service.redis";
@@ -37,7 +36,7 @@ const CLIENT: ClientPrograms = ClientPrograms {
     variables: &[("REDISCLI_AUTH", "password")],
     arguments: |credential| {
         // Like the pacemakers, the shell does not verify the certificate.
-        let tls_options: &[&str] = if credential(TLS) == "true" { &["--tls", "--insecure"] } else { &[] };
+        let tls_options: &[&str] = if credential(TLS_CREDENTIAL) == "true" { &["--tls", "--insecure"] } else { &[] };
         [("-h", "hostname"), ("-p", "port"), ("--user", "username")]
             .map(|(option, name)| [option.to_owned(), credential(name)])
             .into_iter()

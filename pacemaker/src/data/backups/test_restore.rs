@@ -168,7 +168,7 @@ impl BackupRunner {
             transfer.admit().await?;
             let is_schema_only = test.depth == TestDepth::Schema;
             let wanted = WantedCopy { host, source: &test.backup, purpose: CopyPurpose::Test, is_schema_only };
-            return Ok(Box::pin(self.make_copy(&attempt, wanted)).await?.contents);
+            return Ok(Box::pin(self.server_copies().make_copy(&attempt, wanted)).await?.contents);
         }
 
         let mut args = vec!["test"];

@@ -34,7 +34,7 @@ impl DumpLoad<'_> {
 
         let live = self.live_server().await?;
         let create = CopyTask::Create { new: new.clone(), locale: live.locale_options().await? };
-        runner.script_task(due, *host, &create, &live.script_before_load(&head).await?).await?;
+        runner.server_copies().script_task(due, *host, &create, &live.script_before_load(&head).await?).await?;
         // The live server may restart during the load.
         let mut script = live.script_after_load(&head).await?;
         script.required.extend(last_statements);
@@ -49,7 +49,11 @@ impl DumpLoad<'_> {
             return Ok(loaded.map(|_| CopyReport::default())?);
         }
 
-        let report = runner.script_task(due, *host, &CopyTask::Finish(new.target.clone()), &script).await?.parse()?;
+        let report = runner
+            .server_copies()
+            .script_task(due, *host, &CopyTask::Finish(new.target.clone()), &script)
+            .await?
+            .parse()?;
         Ok(loaded.map(|_| report)?)
     }
 
@@ -69,9 +73,10 @@ impl DumpLoad<'_> {
             CopyTask::Client { target: new.target.clone(), arguments: words.iter().map(ToString::to_string).collect() };
 
         // The next task stops the server cleanly, so it must outlive this function.
-        let server = host::spawn(runner.serve_copy(*host, &new.target).await?.finish());
+        let server = host::spawn(runner.server_copies().serve_copy(*host, &new.target).await?.finish());
         let input_failure = InputFailure::default();
-        let client = runner.start_task(*host, CopyAccess::Sockets, &task, input_failure.watch(dump)).await?;
+        let client =
+            runner.server_copies().start_task(*host, CopyAccess::Sockets, &task, input_failure.watch(dump)).await?;
         let loaded =
             input_failure.explain("the backup", runner.finish_client(due, client).await).map_err(ServiceError::from);
 

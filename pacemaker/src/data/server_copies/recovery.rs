@@ -13,7 +13,7 @@ use pacemaker_core::records::backups::archives::Chain;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::server_copies::{self, CopyHost};
 
-use super::{FILES, WantedCopy, needs_dump, no_input};
+use super::{FILES, ServerCopies, WantedCopy, needs_dump, no_input};
 use crate::data::BackupRunner;
 use crate::data::gzip::wrap_uncompressed;
 use crate::services::{Content, ServiceError, Transfer};
@@ -90,7 +90,7 @@ impl FileRecovery<'_> {
         let host = CopyHost { node: self.wanted.host.node, ..server? };
 
         let wanted_bytes = (self.wanted.purpose != CopyPurpose::Test).then_some(bytes);
-        let base = self.runner.find_base(host, wanted_bytes).await.unwrap_or_else(|error| {
+        let base = self.runner.server_copies().find_base(host, wanted_bytes).await.unwrap_or_else(|error| {
             tracing::info!(server = %host.server, node = %host.node, %error, "could not look for a base of a database");
             None
         })?;
@@ -108,7 +108,7 @@ impl FileRecovery<'_> {
     ) -> io::Result<Option<CopyReport>> {
         let access = CopyAccess::Files { base_of: Some(base.host.server) };
         let cloned = async {
-            let Some(progress) = self.runner.advance_base(&base, chain, time).await? else {
+            let Some(progress) = self.runner.server_copies().advance_base(&base, chain, time).await? else {
                 return Ok(None);
             };
             let recovery = self.recovery(new, &chain.database, RecoveryInput::Base(progress));
@@ -138,7 +138,11 @@ impl FileRecovery<'_> {
     }
 
     async fn recover(&self, access: CopyAccess, recovery: Recovery, files: Content) -> io::Result<CopyReport> {
-        let output = self.runner.feed_task(self.wanted.host, access, &CopyTask::Recover(recovery), files).await?;
+        let output = self
+            .runner
+            .server_copies()
+            .feed_task(self.wanted.host, access, &CopyTask::Recover(recovery), files)
+            .await?;
         if !output.warnings.is_empty() {
             self.runner.log(self.due, output.warnings.trim_end()).await;
         }
@@ -153,7 +157,7 @@ pub(super) struct Base {
     progress: Option<BaseProgress>,
 }
 
-impl BackupRunner {
+impl ServerCopies<'_> {
     /// The base on a node, if there is one. If a user wants a copy of `wanted_bytes`, it may also be a new one.
     pub(super) async fn find_base(&self, host: CopyHost, wanted_bytes: Option<u64>) -> io::Result<Option<Base>> {
         let task = CopyTask::DescribeBase { wanted_bytes };
@@ -188,7 +192,7 @@ impl BackupRunner {
             None => chain.files.clone(),
         };
         let task = CopyTask::AdvanceBase { major: chain.major, from, to: to.clone() };
-        self.feed_task(base.host, CopyAccess::Base, &task, self.read_files(files)).await?;
+        self.feed_task(base.host, CopyAccess::Base, &task, self.runner.read_files(files)).await?;
         Ok(Some(to))
     }
 }

@@ -17,8 +17,8 @@ use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::server_copies::{self, CopyHost};
 use tokio::time::timeout;
 
+use super::ServerCopies;
 use super::loading::DumpLoad;
-use crate::data::BackupRunner;
 use crate::data::held_clients::{HeldClients, current_assignments};
 use crate::services::{ServiceError, Transfer};
 
@@ -36,7 +36,7 @@ const STANDBY_BYTES_PER_SECOND: u64 = 100_000_000;
 /// The time that a standby needs in addition, to start and to be confirmed.
 const STANDBY_START_SECONDS: u64 = 5;
 
-impl BackupRunner {
+impl ServerCopies<'_> {
     /// Makes a copy live, and returns the size of the replaced data. None if the copy is a database inside the live
     /// server that could not be converted, which its provider must swap.
     pub(in crate::data) async fn swap_copy(
@@ -46,10 +46,10 @@ impl BackupRunner {
         swap: FileSwap,
     ) -> Result<Option<u64>, ServiceError> {
         let service = ServiceReference { application: due.application, service: due.service.clone() };
-        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
+        let transfer = Transfer::new(due.application, &due.service, &self.runner.context)?;
         let mut list = match self.list_with(&service, host, swap.from).await {
             // An earlier attempt may have exchanged the files.
-            Err(error) if self.is_loaded(due) => return Err(interrupted(error)),
+            Err(error) if self.runner.is_loaded(due) => return Err(interrupted(error)),
             list => list?,
         };
 
@@ -58,7 +58,7 @@ impl BackupRunner {
                 Ok(false) => {}
                 Ok(true) => list = self.list_copies(host).await?,
                 Err(error) if list.has(swap.from) => return Err(error.into()),
-                Err(error) => self.log(due, &format!("warning: {error}")).await,
+                Err(error) => self.runner.log(due, &format!("warning: {error}")).await,
             }
             if !list.has(swap.from) {
                 return Ok(None);
@@ -66,7 +66,7 @@ impl BackupRunner {
             self.prepare_copy(due, host, &transfer, swap).await?;
         }
 
-        self.switch(due).await?;
+        self.runner.switch(due).await?;
         self.step_exchange(due, ExchangeStage::Unpaired).await?;
         let exchanged = Box::pin(self.exchange(due, host, &transfer, swap)).await;
         let replaced = match exchanged {
@@ -87,7 +87,8 @@ impl BackupRunner {
 
     /// Ends the hold of an attempt whose leader has died. This attempt may have to wait, and prepares the copy again.
     pub(in crate::data) async fn release_clients(&self, due: &DueOrder) -> io::Result<()> {
-        let stage = self.context.read(|state| state.applications().get(&due.application)?.exchange_stage(&due.service));
+        let stage =
+            self.runner.context.read(|state| state.applications().get(&due.application)?.exchange_stage(&due.service));
         if stage != Some(ExchangeStage::Holding) {
             return Ok(());
         }
@@ -115,7 +116,7 @@ impl BackupRunner {
     async fn step_exchange(&self, due: &DueOrder, stage: ExchangeStage) -> io::Result<()> {
         let step =
             StepExchange { application: due.application, service: due.service.clone(), order: due.order.order, stage };
-        self.propose(Command::StepExchange(step)).await
+        self.runner.propose(Command::StepExchange(step)).await
     }
 
     async fn exchange(
@@ -129,7 +130,7 @@ impl BackupRunner {
         if self.list_copies(host).await?.last_swap == Some(swap) {
             return self.copy_task(host, &task).await?.parse();
         }
-        if self.copy_host(due) != Some(host) {
+        if self.runner.copy_host(due) != Some(host) {
             return Err(ServiceError::NotReady("its primary has just changed".to_owned()).into());
         }
 
@@ -140,7 +141,10 @@ impl BackupRunner {
         live.checkpoint().await?;
 
         self.step_exchange(due, ExchangeStage::Holding).await?;
-        let clients = HeldClients { leader: self.leader.clone(), assignments: self.context.read(current_assignments) };
+        let clients = HeldClients {
+            leader: self.runner.leader.clone(),
+            assignments: self.runner.context.read(current_assignments),
+        };
         clients.wait(async { Ok(live.client()) }, TRANSACTIONS_TIMEOUT).await;
 
         let (exchanged, replaced) = tokio::join!(self.copy_task(host, &task), live.replace_old_supervisor());
@@ -150,9 +154,12 @@ impl BackupRunner {
     /// Completes the archive of the old data.
     async fn archive_last_log(&self, due: &DueOrder) {
         let key = (due.application, due.service.clone());
-        let archived = timeout(ARCHIVE_TIMEOUT, self.archive_until(&key, self.context.replica.now())).await;
+        let archived =
+            timeout(ARCHIVE_TIMEOUT, self.runner.archive_until(&key, self.runner.context.replica.now())).await;
         if let Err(error) = archived.map_err(io::Error::from).flatten() {
-            self.log(due, &format!("warning: could not archive the last changes of the replaced data: {error}")).await;
+            self.runner
+                .log(due, &format!("warning: could not archive the last changes of the replaced data: {error}"))
+                .await;
         }
     }
 
@@ -174,12 +181,12 @@ impl BackupRunner {
             }
         };
         if let Some(failure) = failure {
-            self.log(due, &format!("warning: {failure}")).await;
+            self.runner.log(due, &format!("warning: {failure}")).await;
         }
     }
 
     async fn report_missing_standby(&self, due: &DueOrder, host: CopyHost, bytes: u64) {
-        let has_standby = self.context.read(|state| {
+        let has_standby = self.runner.context.read(|state| {
             state.applications().get(&host.server).is_some_and(|server| server.wanted_standby().is_some())
         });
         if has_standby {
@@ -189,7 +196,7 @@ impl BackupRunner {
                 due.service,
                 ByteSize(bytes)
             );
-            self.log(due, &line).await;
+            self.runner.log(due, &line).await;
         }
     }
 
@@ -202,13 +209,14 @@ impl BackupRunner {
         transfer: &Transfer,
         last: SideDatabase,
     ) -> io::Result<bool> {
-        let listed = self.context.read(|state| server_copies::listed_numbers(state, due.application, &due.service));
+        let listed =
+            self.runner.context.read(|state| server_copies::listed_numbers(state, due.application, &due.service));
         let mut databases = transfer.live_server().await?.side_databases().await?;
         databases.retain(|(copy, _)| listed.contains(&copy.number()));
         databases.sort_by_key(|(copy, _)| *copy == last);
 
         for (copy, name) in &databases {
-            self.log(due, &format!("moving the database `{name}` out of the live server")).await;
+            self.runner.log(due, &format!("moving the database `{name}` out of the live server")).await;
             if let Err(error) = Box::pin(self.convert(due, host, transfer, (*copy, name))).await {
                 self.copy_task(host, &CopyTask::Discard(*copy)).await?;
                 return Err(io::Error::other(format!(
@@ -236,8 +244,11 @@ impl BackupRunner {
         };
         let last_statements = live.statements_after_conversion(name).await?;
 
-        let dump = self.dump_database(host.server, transfer, name).await?;
-        DumpLoad { runner: self, due, host, new, is_schema_only: false }.run(dump, last_statements).await.map(drop)
+        let dump = self.runner.dump_database(host.server, transfer, name).await?;
+        DumpLoad { runner: self.runner, due, host, new, is_schema_only: false }
+            .run(dump, last_statements)
+            .await
+            .map(drop)
     }
 }
 

@@ -10,7 +10,7 @@ use pacemaker_core::lookups::copies;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::server_copies::{self, CopyHost};
 
-use super::{FILES, no_input};
+use super::{FILES, ServerCopies, no_input};
 use crate::data::BackupRunner;
 use crate::data::client::output;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -45,7 +45,7 @@ impl Duty for CopyGathering {
             (host != Some(*primary)).then_some(())
         };
         let round = async {
-            let delay = match self.0.gather(service, *primary).await {
+            let delay = match self.0.server_copies().gather(service, *primary).await {
                 Ok(()) => GATHER_INTERVAL,
                 Err(error) => {
                     tracing::info!(server = %primary.server, %error, "could not fetch copies from a former primary");
@@ -79,7 +79,7 @@ impl Duty for BaseFollowing {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let bases = self.0.permits.bases.lock().clone();
         for (service, host) in bases {
-            let has_base = self.0.follow_archive(&service, host).await.unwrap_or_else(|error| {
+            let has_base = self.0.server_copies().follow_archive(&service, host).await.unwrap_or_else(|error| {
                 tracing::info!(server = %host.server, node = %host.node, %error, "could not advance a database's base");
                 false
             });
@@ -91,7 +91,7 @@ impl Duty for BaseFollowing {
     }
 }
 
-impl BackupRunner {
+impl ServerCopies<'_> {
     /// Lists the copies on a primary. If it lacks `wanted`, first fetches what its partners have.
     pub(super) async fn list_with(
         &self,
@@ -100,7 +100,7 @@ impl BackupRunner {
         wanted: SideDatabase,
     ) -> io::Result<CopyList> {
         let list = self.list_copies(primary).await?;
-        let has_partners = self.context.read(|state| !server_copies::partners(state, primary).is_empty());
+        let has_partners = self.runner.context.read(|state| !server_copies::partners(state, primary).is_empty());
         if list.has(wanted) || !has_partners {
             return Ok(list);
         }
@@ -112,7 +112,7 @@ impl BackupRunner {
     /// Brings the listed copies of a service to its primary, before a former primary is forgotten.
     pub(crate) async fn gather_copies(&self, service: &ServiceReference) -> io::Result<()> {
         let ServiceReference { application, service: name } = service;
-        let (primary, numbers) = self.context.read(|state| {
+        let (primary, numbers) = self.runner.context.read(|state| {
             (
                 server_copies::host_of(state, *application, name),
                 server_copies::listed_numbers(state, *application, name),
@@ -126,16 +126,18 @@ impl BackupRunner {
 
     /// Moves the copies that the state knows from the partners of a primary to it.
     async fn gather(&self, service: &ServiceReference, primary: CopyHost) -> io::Result<()> {
-        let _turn = self.permits.gathering.acquire().await;
-        for partner in self.context.read(|state| server_copies::partners(state, primary)) {
+        let _turn = self.runner.permits.gathering.acquire().await;
+        for partner in self.runner.context.read(|state| server_copies::partners(state, primary)) {
             for (copy, bytes) in self.list_copies(partner).await?.copies {
                 // In the other direction, this could delete the copy that a new primary has just got.
-                let current =
-                    self.context.read(|state| server_copies::host_of(state, service.application, &service.service));
+                let current = self
+                    .runner
+                    .context
+                    .read(|state| server_copies::host_of(state, service.application, &service.service));
                 if current != Some(primary) {
                     return Err(ServiceError::NotReady("its primary has just changed".to_owned()).into());
                 }
-                if self.context.read(|state| is_needed(state, service, copy)) {
+                if self.runner.context.read(|state| is_needed(state, service, copy)) {
                     self.fetch_copy([partner, primary], copy, bytes).await?;
                 }
             }
@@ -160,9 +162,9 @@ impl BackupRunner {
             return Ok(false);
         };
 
-        let archive = self.archive(&(service.application, service.service.clone()));
+        let archive = self.runner.archive(&(service.application, service.service.clone()));
         let latest = archive.chains.last().map(|chain| chain.until()).unwrap_or_default();
-        let time = latest.min(self.context.replica.now().before(BASE_LAG));
+        let time = latest.min(self.runner.context.replica.now().before(BASE_LAG));
         if let Some(chain) = archive.chain_to(time) {
             self.advance_base(&base, &chain, time).await?;
         }
