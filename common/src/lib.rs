@@ -23,6 +23,7 @@ pub mod digest;
 pub mod error_line;
 pub mod fence;
 pub mod fetched_language;
+pub mod file_backups;
 pub mod forge;
 pub mod frames;
 pub mod freeze;

@@ -23,6 +23,7 @@ mod gzip;
 pub(crate) mod held_clients;
 mod moves;
 mod restores;
+mod seekable;
 mod server_copies;
 mod standbys;
 mod upgrades;
@@ -43,6 +44,7 @@ use pacemaker_core::command::{Command, RecordBackup};
 use pacemaker_core::data::backups::pending_orders;
 use pacemaker_core::data::jobs::{self, DueOrder, job_of_order};
 use pacemaker_core::records::backups::orders::OrderKind;
+use pacemaker_core::records::backups::packs::PackedFiles;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
 use pacemaker_views::data::backups::releases::is_awaited_by_change;
@@ -58,14 +60,15 @@ use crate::storage::blobs::{JobLogs, Packages};
 
 pub(crate) use self::archives::Archiver;
 pub(crate) use self::archives::recovery::Recoveries;
+use self::backups::packs::PackOffer;
 pub(crate) use self::backups::releases::ReleaseBackups;
-use self::backups::storage::Destination;
 pub(crate) use self::backups::storage::read;
+use self::backups::storage::{Destination, content_of};
 pub(crate) use self::backups::test_restore::TestRestores;
 pub(crate) use self::backups::upkeep::{BackupSchedule, Discards};
 use self::client::output;
 pub(crate) use self::database_checks::DatabaseChecks;
-use self::gzip::compress;
+pub(crate) use self::gzip::compress;
 pub(crate) use self::moves::drains::DataDrains;
 pub(crate) use self::server_copies::CopyClient;
 pub(crate) use self::server_copies::upkeep::{BaseFollowing, CopyGathering};
@@ -97,6 +100,7 @@ struct StoredObject {
     /// The size of the data in the service at that time, if known.
     restored_size: Option<u64>,
     reading: Option<BackupReadInfo>,
+    packs: Option<PackedFiles>,
 }
 
 /// An attempt to carry out an order.
@@ -214,10 +218,11 @@ impl BackupRunner {
         let is_stored = stored.is_some();
         let restored_size = stored.and_then(|stored| stored.restored_size);
         let reading = stored.and_then(|stored| stored.reading.clone());
+        let packs = stored.and_then(|stored| stored.packs.clone());
 
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
-        self.propose_or_log(Command::RecordBackup(RecordBackup { restored_size, reading, ..command })).await;
+        self.propose_or_log(Command::RecordBackup(RecordBackup { restored_size, reading, packs, ..command })).await;
 
         if has_failed {
             self.abandon_move(due).await;
@@ -323,9 +328,11 @@ impl BackupRunner {
             ExportedData::Nothing => stream::empty().boxed(),
             ExportedData::Beginning | ExportedData::All => compress(export.content),
         };
+        let offer = if transfer.is_directory() { PackOffer::find(self, due, destination).await? } else { None };
         let (report_sender, mut report) = oneshot::channel();
         if transfer.has_client() {
-            let client = self.backup_client(attempt, &transfer).await?;
+            let input = offer.as_ref().map_or_else(|| stream::empty().boxed(), PackOffer::to_input);
+            let client = self.backup_client(attempt, &transfer, input).await?;
             let on_end = |line: &str| {
                 // Sending fails only if this attempt has already ended.
                 report_sender.send(BackupReport::parse(line)).unwrap_or_default();
@@ -333,7 +340,10 @@ impl BackupRunner {
             bytes = bytes.chain(output(client, on_end)).boxed();
         }
 
-        let mut stored = self.store_in(destination, due, bytes).await?;
+        let mut stored = match offer {
+            Some(offer) => offer.store(self, due, bytes).await?,
+            None => self.store_in(destination, due, content_of(&due.order.kind), bytes).await?,
+        };
         let BackupReport { consistency, mut warnings } = report.try_recv().unwrap_or_default();
         warnings.extend(export.warning);
         for warning in &warnings {

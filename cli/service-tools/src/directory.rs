@@ -1,7 +1,7 @@
 //! Backups, restores and imports of a directory service.
 //!
 //! ```text
-//! backup             a copy of one moment, which is then exported
+//! backup             the changed blocks of one moment, and a list of all files ─► standard output
 //! export             copies of SQLite databases, all other files ─► tar ─► gzip ─► standard output
 //! restore, import    standard input ─► unpacked next to the live files, checked ─► renamed into place
 //! ```

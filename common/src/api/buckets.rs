@@ -153,6 +153,8 @@ pub struct AdoptRequest {
 pub enum ObjectContent {
     /// The live data at the time when the object was written.
     Backup,
+    /// Like `Backup`, for files that are stored as a pack.
+    Pack,
     /// The data that a restore or an import has replaced.
     Replaced,
     /// Anything else, such as an uploaded file or a part of an archive.
@@ -160,10 +162,23 @@ pub enum ObjectContent {
 }
 
 impl ObjectContent {
+    /// The content that the name of an object states.
+    pub fn of(object: &str) -> Option<Self> {
+        let name = object.trim_end_matches(ENCRYPTED_SUFFIX);
+        [Self::Backup, Self::Pack, Self::Replaced, Self::Other]
+            .into_iter()
+            .find(|content| name.ends_with(content.suffix()))
+    }
+
+    const fn is_live_data(self) -> bool {
+        matches!(self, Self::Backup | Self::Pack)
+    }
+
     /// The end of the object's name, before [`ENCRYPTED_SUFFIX`].
     pub const fn suffix(self) -> &'static str {
         match self {
             Self::Backup => ".backup.gz",
+            Self::Pack => ".backup.zst",
             Self::Replaced => ".replaced.gz",
             Self::Other => ".other.gz",
         }
@@ -173,10 +188,7 @@ impl ObjectContent {
 impl UnknownBackup {
     /// The content that the name states. None for objects from before protocol version 7.
     pub fn content(&self) -> Option<ObjectContent> {
-        let name = self.object.trim_end_matches(ENCRYPTED_SUFFIX);
-        [ObjectContent::Backup, ObjectContent::Replaced, ObjectContent::Other]
-            .into_iter()
-            .find(|content| name.ends_with(content.suffix()))
+        ObjectContent::of(&self.object)
     }
 
     /// True if a restore may choose this object for a service of this kind without asking.
@@ -185,7 +197,7 @@ impl UnknownBackup {
     /// new, empty server, so such an object is never chosen.
     pub fn is_adoptable(&self, kind: Option<&PluginName>) -> bool {
         match self.content() {
-            Some(content) => content == ObjectContent::Backup,
+            Some(content) => content.is_live_data(),
             None => kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All),
         }
     }
@@ -196,7 +208,8 @@ impl UnknownBackup {
         // There is a margin, because an object is written before it is recorded, and its time comes from another clock.
         let may_follow_cluster_backup = self.at.after(Span::seconds(60)) > cluster_backup;
         // The cluster may have been backed up after an earlier restore that did not adopt this object.
-        let was_missed = self.content() == Some(ObjectContent::Backup) && newest_copy.is_some_and(|at| self.at > at);
+        let was_missed =
+            self.content().is_some_and(ObjectContent::is_live_data) && newest_copy.is_some_and(|at| self.at > at);
 
         may_follow_cluster_backup || was_missed
     }
@@ -225,6 +238,7 @@ mod tests {
             assert!(is_adoptable("7-a1.backup.gz", kind));
             assert!(!is_adoptable("7-a1.replaced.gz", kind));
             assert!(!is_adoptable("7-a1.other.gz", kind));
+            assert!(is_adoptable("7-a1.backup.zst.age", kind));
             assert!(is_adoptable("7-a1.backup.gz.age", kind));
             assert!(!is_adoptable("7-a1.replaced.gz.age", kind));
         }

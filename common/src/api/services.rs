@@ -35,7 +35,7 @@ pub const RESTORE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RestoreR
     .success_status(202)
     .role(UserRole::Developer);
 
-/// Download a backup in the form in which it is stored.
+/// Download a backup as one file.
 pub const DOWNLOAD: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), Octets> = Endpoint::get(
     "/v1/applications/{application}/services/{service}/backups/{number}",
     "download the backup",

@@ -40,6 +40,7 @@ features! {
         RequiredPasses: "rehearsals in which no page has worked, and repositories that require a pass",
         ScaledPendingReleases: "scaling a release that is being deployed",
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
+        FilePacks: "backups of files that store only what has changed",
         ReleaseBackups: "backups before release commands",
         GrowingBackupDelays: "a growing delay after faulty backups of the cluster",
         CompleteUndeletes: "undeleting an application with its accounts and buckets, or by its ID",

@@ -16,15 +16,20 @@ use common::digest::Hasher;
 use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart};
+use object_store::{
+    ClientOptions, GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart,
+};
 use pacemaker_core::records::backups::Bucket;
+use tokio::runtime::Handle;
 
 pub(crate) use self::encryption::BucketKey;
 use self::encryption::Encryption;
 use crate::auth::sealing::Sealer;
+use crate::context::ClusterContext;
+use crate::data::seekable::{ReadSeek, SeekableStream};
 use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The name under which a bucket's secret key is sealed.
@@ -289,6 +294,29 @@ impl BucketStore {
         }
     }
 
+    /// The content of an object, of which only the parts that are read are downloaded. Blocks, and so does the reader.
+    pub(super) fn open_seekable(&self, key: &str) -> io::Result<Box<dyn ReadSeek>> {
+        let path = self.object_path(key);
+        let size = Handle::current().block_on(self.bucket.head(&path)).map_err(|error| self.io_error(&error))?.size;
+
+        let bucket = self.bucket.clone();
+        let object = SeekableStream::new(size, move |offset| {
+            let bucket = bucket.clone();
+            let path = path.clone();
+            let options = GetOptions { range: Some(GetRange::Offset(offset)), ..GetOptions::default() };
+            async move {
+                let response = bucket.get_opts(&path, options).await.map_err(|error| io_error(&error))?;
+                Ok(response.into_stream().map_err(|error| io_error(&error)).boxed())
+            }
+            .boxed()
+        });
+
+        match self.key_for(key)? {
+            Some(key) => Ok(Box::new(key.decrypt_seekable(object)?)),
+            None => Ok(Box::new(object)),
+        }
+    }
+
     /// The cluster's objects that are not among the known keys. `known_keys` is called after the listing, because a
     /// backup is recorded after its object was written.
     pub(crate) async fn unknown_objects(
@@ -318,6 +346,18 @@ impl BucketStore {
     pub(super) async fn verify(&self, key: &str, content: &PackageReference) -> io::Result<()> {
         self.read(key, content).await?.try_for_each(async |_| Ok(())).await
     }
+}
+
+/// Opens a bucket of the cluster's state by its number.
+pub(super) fn open_known(context: &ClusterContext, number: u32) -> io::Result<BucketStore> {
+    let (bucket, is_encrypted) = context.read(|state| {
+        let buckets = state.buckets();
+        (buckets.known.get(&number).cloned(), buckets.is_encrypted)
+    });
+    let bucket = bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+
+    let store = BucketStore::open(&bucket, &context.sealer, TOTAL_TIMEOUT)?;
+    Ok(if is_encrypted { store.encrypting() } else { store })
 }
 
 /// True if a read has failed because the object is missing or damaged, so that another attempt would fail too.

@@ -59,8 +59,13 @@ impl BackupRunner {
         self.one_offs.run_client(request, &mut Vec::new(), args, stream::empty()).await.map_err(not_started)
     }
 
-    /// Starts the task that writes a backup.
-    pub(super) async fn backup_client(&self, attempt: Attempt<'_>, transfer: &Transfer) -> io::Result<RunningTask> {
+    /// Starts the task that writes a backup. For a directory, `input` offers the packs of earlier backups.
+    pub(super) async fn backup_client(
+        &self,
+        attempt: Attempt<'_>,
+        transfer: &Transfer,
+        input: Content,
+    ) -> io::Result<RunningTask> {
         let due = attempt.due;
         let server = self.context.read(|state| postgres_server(state, due.application, &due.service));
         if let Some(server) = server {
@@ -77,7 +82,7 @@ impl BackupRunner {
             // After a final backup, the files are deleted, so it may not leave any out.
             task.extend(["--tolerate", if due.order.is_final_backup() { "damaged" } else { "unreadable" }]);
         }
-        self.client(attempt, &task, stream::empty()).await
+        self.client(attempt, &task, input).await
     }
 
     async fn start_dump(&self, server: ApplicationId, transfer: &Transfer, database: &str) -> io::Result<RunningTask> {

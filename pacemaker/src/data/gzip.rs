@@ -98,7 +98,13 @@ fn encode(content: Content, level: Compression) -> Content {
 }
 
 /// Compresses a stream, unless it already is compressed.
-pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Content> {
+pub(super) async fn ensure_compressed(content: Content) -> io::Result<Content> {
+    let (is_compressed, content) = peek_is_gzip(content).await?;
+    Ok(if is_compressed { content } else { compress(content) })
+}
+
+/// Whether a stream begins like gzip, and the whole stream again. Fails if it is empty.
+pub(super) async fn peek_is_gzip(mut content: Content) -> io::Result<(bool, Content)> {
     let mut prefix = Vec::new();
     while prefix.len() < GZIP_MAGIC.len()
         && let Some(chunk) = content.try_next().await?
@@ -111,7 +117,7 @@ pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Conten
 
     let is_gzip = prefix.starts_with(GZIP_MAGIC);
     let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
-    Ok(if is_gzip { content } else { compress(content) })
+    Ok((is_gzip, content))
 }
 
 /// The last four bytes of a stream.

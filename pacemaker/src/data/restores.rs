@@ -410,5 +410,6 @@ fn replaced_object(size: u64, order: u64, is_part: bool) -> StoredObject {
         location: BackupLocation::Beside { order, is_part },
         restored_size: None,
         reading: None,
+        packs: None,
     }
 }

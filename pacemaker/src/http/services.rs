@@ -151,7 +151,7 @@ fn may_use(api: &Api, caller: &Caller, origin: &Origin) -> ApiResult<()> {
     Err(Failure::not_found("application_not_found", reason))
 }
 
-/// The bytes of a backup, as they are stored.
+/// A backup as one file, compressed with gzip.
 async fn download(
     Extracted(api): Extracted<Arc<Api>>,
     caller: Caller,
@@ -169,6 +169,7 @@ async fn download(
     record_access(&api, &caller, access).await?;
     let content =
         data::read(&api.context, &api.packages, &backup).await.map_err(|error| copy_failed(&service, &error))?;
+    let content = if backup.packs.is_some() { data::compress(content) } else { content };
     Ok(Body::from_stream(content).into_response())
 }
 

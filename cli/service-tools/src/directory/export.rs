@@ -1,19 +1,24 @@
-//! Writes the archive of a directory, as an export or a backup. A bad file is reported, and does not stop the others.
+//! Writes the export or the backup of a directory. A bad file is reported, and does not stop the others.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use common::api::backups::{BackupReport, BackupWarning, FileConsistency};
+use common::file_backups::EarlierPack;
 use common::freeze::SOCKET_VARIABLE;
 
+use super::moment::BackupSource;
 use super::part::{FileFailure, Part};
-use super::sqlite::{Copies, Writers};
-use super::{archive, copy_error, moment};
+use super::sqlite::{Copies, Writers, databases_of};
+use super::{archive, copy_error, kept, moment};
 use crate::database::print_notice;
 use crate::error::ToolError;
 use crate::{failed, report};
+
+/// The bytes of a pack that are written at once.
+const OUTPUT_BUFFER_BYTES: usize = 256 * 1024;
 
 /// The faults of a file, in order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -68,37 +73,60 @@ pub(super) fn export(path: &Path) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// Writes an archive of one moment to standard output, if that is possible, and reports on it.
+/// Writes a backup to standard output, of one moment if that is possible, and reports on it. Standard input lists the
+/// earlier packs that it may refer to.
 pub(super) fn back_up(path: &Path, tolerated: Option<FileFault>) -> Result<(), ToolError> {
-    let scratch = tempfile::tempdir().map_err(copy_error)?;
-    let copy = scratch.path().join("files");
     let is_local = crate::directories()?.iter().any(|local| local == path);
-    let copied = if !is_local {
-        Err(io::Error::other("they are on shared storage"))
+    let obstacle = if !is_local {
+        Some("they are on shared storage")
     } else if std::env::var_os(SOCKET_VARIABLE).is_none() {
-        Err(io::Error::other("their node has no sandboxes"))
+        Some("their node has no sandboxes")
     } else {
-        moment::copy(path, &copy)
+        None
     };
 
-    let (consistency, bad_files) = match copied {
-        Ok(frozen) => {
-            let mut bad_files = pack(&copy, Writers::Absent, io::stdout().lock())?;
-            bad_files.add(FileFault::Unreadable, frozen.unreadable);
-            (FileConsistency::Frozen(frozen.duration), bad_files)
-        }
-        Err(error) => {
-            drop(scratch);
-            (FileConsistency::Live(error.to_string()), pack(path, Writers::Running, io::stdout().lock())?)
-        }
+    let offer = io::read_to_string(io::stdin()).map_err(copy_error)?;
+    let (consistency, bad_files) = if offer.is_empty() {
+        write_archive(path, obstacle)?
+    } else {
+        write_pack(path, &offer, obstacle).map_err(copy_error)?
     };
 
     let warnings = bad_files.into_warnings(tolerated)?;
-    if tolerated.is_none() {
-        // Such a leader reads only the consistency.
-        return writeln!(io::stderr(), "{}", serde_json::json!(consistency)).map_err(copy_error);
-    }
     report::print(BackupReport { consistency: Some(consistency), warnings })
+}
+
+fn write_pack(live: &Path, offer: &str, obstacle: Option<&str>) -> io::Result<(FileConsistency, BadFiles)> {
+    let earlier: Vec<EarlierPack> = serde_json::from_str(offer)?;
+    let source = BackupSource { live, index: &kept::backup_index(live)?, earlier: &earlier, obstacle };
+    let outcome = moment::write_pack(&source, BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout().lock()))?;
+
+    let mut bad_files = BadFiles::default();
+    bad_files.add(FileFault::Damaged, outcome.damaged);
+    bad_files.add(FileFault::Unreadable, outcome.unreadable);
+    Ok((outcome.consistency, bad_files))
+}
+
+/// Upgrade from format 7: its pacemakers can only read a whole archive, so no packs are offered while one is left.
+fn write_archive(path: &Path, obstacle: Option<&str>) -> Result<(FileConsistency, BadFiles), ToolError> {
+    let scratch = tempfile::tempdir().map_err(copy_error)?;
+    let copy = scratch.path().join("files");
+    let copied = match obstacle {
+        Some(reason) => Err(io::Error::other(reason)),
+        None => moment::copy(path, &copy),
+    };
+
+    match copied {
+        Ok(frozen) => {
+            let mut bad_files = pack(&copy, Writers::Absent, io::stdout().lock())?;
+            bad_files.add(FileFault::Unreadable, frozen.unreadable);
+            Ok((FileConsistency::Frozen(frozen.duration), bad_files))
+        }
+        Err(error) => {
+            drop(scratch);
+            Ok((FileConsistency::Live(error.to_string()), pack(path, Writers::Running, io::stdout().lock())?))
+        }
+    }
 }
 
 /// Writes an archive with every file that can be read.
@@ -107,7 +135,7 @@ pub(super) fn pack(path: &Path, writers: Writers, output: impl Write) -> Result<
     let mut copies = Copies::new().map_err(copy_error)?;
 
     let mut bad_files = BadFiles::default();
-    bad_files.add(FileFault::Damaged, copies.add_databases_of(&part, writers));
+    bad_files.add(FileFault::Damaged, copies.add_databases(path, &databases_of(&part), writers));
     bad_files.add(FileFault::Unreadable, archive::pack(&[part], &copies, output)?);
     Ok(bad_files)
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! uploads/                       live
+//! @replaced/uploads/backup.index the blocks that the last backup has stored
 //! @replaced/uploads/7            replaced by restore 7, or the copy that it made
 //! @replaced/uploads/8.partial    restore 8 is unpacking a backup
 //! @replaced/uploads/8.new        the backup is complete, and the live files move to `8.old`
@@ -47,7 +48,7 @@ pub(super) struct KeptFiles {
 impl KeptFiles {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let live = on_common_mount(path)?;
-        let replaced = live.with_file_name(REPLACED_FILES).join(live.file_name().unwrap_or_default());
+        let replaced = replaced_of(&live);
         fs::create_dir_all(&replaced)?;
 
         let lock = if live.starts_with(CLIENT_FOLDERS) {
@@ -219,6 +220,16 @@ impl KeptFiles {
 
         Ok(())
     }
+}
+
+/// The directory with everything that was replaced in a directory on the common mount.
+fn replaced_of(live: &Path) -> PathBuf {
+    live.with_file_name(REPLACED_FILES).join(live.file_name().unwrap_or_default())
+}
+
+/// The file in which a backup of a directory leaves its index. The application cannot reach it.
+pub(super) fn backup_index(path: &Path) -> io::Result<PathBuf> {
+    Ok(replaced_of(&on_common_mount(path)?).join("backup.index"))
 }
 
 /// The directory with the replaced files of all services, which is next to each service's directory.

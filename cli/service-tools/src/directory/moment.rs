@@ -6,9 +6,10 @@
 //!
 //! Each pass of `tracker` hands over the blocks that have changed since the previous pass. `assembly` keeps them by
 //! file number, so that renaming and deleting need no work until the end. Between machines, `stream` connects the two,
-//! and `store` keeps the result for the next time.
+//! and `store` keeps the result for the next time. A `backup` stores the blocks in a pack instead.
 
 mod assembly;
+mod backup;
 mod store;
 mod stream;
 mod tracker;
@@ -27,15 +28,18 @@ use rustix::fs::FileType;
 use serde::{Deserialize, Serialize};
 
 use self::assembly::Assembly;
+pub(super) use self::backup::{BackupSource, write_pack};
 pub(super) use self::store::StoredCopy;
 pub(super) use self::stream::{send_move, send_round};
-use self::tracker::{BlockWriter, Index, Tracker};
+use self::tracker::{Index, Tracker};
 use super::part::{FileFailure, Part};
 
 /// The unit in which changes are found. In memory, a block's hash takes a two-thousandth of the block's size.
 const BLOCK_BYTES: u64 = 64 << 10;
 /// The most freezes for one backup. The first may coincide with a burst of writes.
 const FREEZES_MAX: usize = 2;
+/// The most bytes that wait in memory during a freeze, so that its duration does not depend on the network.
+const FROZEN_BUFFER_BYTES: usize = 64 << 20;
 
 /// The position of changed bytes.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -80,6 +84,8 @@ pub(super) struct FrozenCopy {
 }
 
 /// Copies a directory to `target`. The text of an error is worded to follow "because".
+///
+/// Upgrade from format 7: only its leader asks for a backup as a whole archive.
 pub(super) fn copy(live: &Path, target: &Path) -> io::Result<FrozenCopy> {
     // SQLite databases are copied once more, to check them.
     let needed = host::directory_size(live).saturating_mul(2).saturating_add(DISK_RESERVE_BYTES);
@@ -92,13 +98,12 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<FrozenCopy> {
     let mut tracker = Tracker::new(vec![Part::all_of(live)], Index::default()).skipping_unreadable();
     for _ in 0..FREEZES_MAX {
         tracker.catch_up(&mut write)?;
-        if let Some(frozen) = frozen_pass(&mut tracker, &mut write)? {
+        if let Some(frozen) = while_frozen(|| tracker.run_pass(&mut write))? {
             assembly.set_sizes(tracker.entries())?;
             fs::create_dir(target)?;
             assembly.link(target, tracker.entries())?;
             assembly.remove()?;
-            let duration = Span(u64::try_from(frozen.as_millis()).unwrap_or(u64::MAX));
-            return Ok(FrozenCopy { duration, unreadable: tracker.into_unreadable() });
+            return Ok(FrozenCopy { duration: span_of(frozen), unreadable: tracker.take_unreadable() });
         }
     }
 
@@ -106,12 +111,16 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<FrozenCopy> {
 }
 
 /// Makes a pass while the application is frozen, and returns how long that took. None if it did not stay frozen.
-fn frozen_pass(tracker: &mut Tracker, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
+fn while_frozen<T>(pass: impl FnOnce() -> io::Result<T>) -> io::Result<Option<Duration>> {
     let started = Instant::now();
     let freeze = Freeze::begin();
-    tracker.run_pass(write)?;
+    pass()?;
     let has_lasted = freeze.and_then(Freeze::end).is_ok();
     Ok(has_lasted.then(|| started.elapsed()))
+}
+
+fn span_of(duration: Duration) -> Span {
+    Span(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 fn freeze_too_short() -> io::Error {

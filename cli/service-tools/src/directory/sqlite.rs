@@ -67,25 +67,18 @@ impl Copies {
         self.temp_dir.path().join("originals")
     }
 
-    /// Copies the databases of `part`. Returns those that are damaged or could not be copied: an archive gets their
-    /// original files.
-    pub(super) fn add_databases_of(&mut self, part: &Part, writers: Writers) -> Vec<FileFailure> {
+    /// Copies the databases with these names below `root`. Returns those that are damaged or could not be copied: an
+    /// archive gets their original files.
+    pub(super) fn add_databases(&mut self, root: &Path, names: &[PathBuf], writers: Writers) -> Vec<FileFailure> {
         let mut failures = Vec::new();
-        let mut pending = vec![part.name.clone()];
-        while let Some(directory) = pending.pop() {
-            // Files that vanish in the meantime are not in the archive either.
-            for entry in fs::read_dir(part.directory.join(&directory)).into_iter().flatten().flatten() {
-                let name = directory.join(entry.file_name());
-                let path = entry.path();
-                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    pending.push(name);
-                } else if is_database(&path)
-                    && let Err(error) = self.add(&path, &name, writers)
-                    && path.exists()
-                    && failures.len() < FAILURES_MAX
-                {
-                    failures.push(FileFailure { path: name, reason: error.to_string() });
-                }
+        for name in names {
+            let path = root.join(name);
+            if is_database(&path)
+                && let Err(error) = self.add(&path, name, writers)
+                && path.exists()
+                && failures.len() < FAILURES_MAX
+            {
+                failures.push(FileFailure { path: name.clone(), reason: error.to_string() });
             }
         }
         failures
@@ -111,13 +104,36 @@ impl Copies {
         }
         copy_attributes(path, &copy)?;
 
-        for suffix in [""].iter().chain(&SIDECARS) {
-            let line = [with_suffix(name, suffix).as_os_str().as_bytes(), b"\n"].concat();
+        for file in files_of_database(name) {
+            let line = [file.as_os_str().as_bytes(), b"\n"].concat();
             self.originals.write_all(&line)?;
         }
         let list_entry = [member.as_os_str().as_bytes(), b"\0"].concat();
         self.list.write_all(&list_entry)
     }
+}
+
+/// The names of the databases in a part.
+pub(super) fn databases_of(part: &Part) -> Vec<PathBuf> {
+    let mut databases = Vec::new();
+    let mut pending = vec![part.name.clone()];
+    while let Some(directory) = pending.pop() {
+        // Files that vanish in the meantime are not in the archive either.
+        for entry in fs::read_dir(part.directory.join(&directory)).into_iter().flatten().flatten() {
+            let name = directory.join(entry.file_name());
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                pending.push(name);
+            } else if is_database(&entry.path()) {
+                databases.push(name);
+            }
+        }
+    }
+    databases
+}
+
+/// The path of a database, and the paths of the files that can belong to it.
+pub(super) fn files_of_database(path: &Path) -> impl Iterator<Item = PathBuf> {
+    [""].into_iter().chain(SIDECARS).map(move |suffix| with_suffix(path, suffix))
 }
 
 /// The path of a file that belongs to a database.

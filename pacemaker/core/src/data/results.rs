@@ -4,7 +4,7 @@ use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceGoal;
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,7 @@ use crate::lookups::{copies, service_kinds};
 use crate::managed_servers;
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
+use crate::records::backups::packs::PackedFiles;
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::Move;
@@ -48,9 +49,15 @@ pub struct RecordBackup {
     pub restored_size: Option<u64>,
     /// The time and consistency of a new backup's data.
     pub reading: Option<BackupReadInfo>,
+    /// Set if the new backup is a pack.
+    pub packs: Option<PackedFiles>,
 }
 
 impl LogCommand for RecordBackup {
+    fn needs(&self) -> Option<Feature> {
+        self.packs.is_some().then_some(Feature::FilePacks)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -64,6 +71,10 @@ impl LogCommand for RecordBackup {
         if let Ok(Some((content, location))) = &self.outcome {
             backups::check_stored(change.state, content, location)?;
             buckets::record_object(change.state, location);
+            if !self.claim_earlier_packs(change.state, &wanted) {
+                // The order stays, so the backup is made again. Its recorded object is deleted.
+                return Ok(Outcome::Done);
+            }
         }
 
         if let Some(moves) = wanted.moves() {
@@ -113,7 +124,25 @@ impl RecordBackup {
             outcome,
             restored_size: None,
             reading: None,
+            packs: None,
         }
+    }
+
+    /// Keeps the earlier packs of a new backup. False if the last backup that needed one of them was deleted while the
+    /// new backup was made, because that pack may be gone.
+    fn claim_earlier_packs(&self, state: &mut State, order: &BackupOrder) -> bool {
+        let earlier = self.packs.as_ref().map(|packs| packs.earlier.as_slice()).unwrap_or_default();
+        if matches!(order.kind, OrderKind::Adopt(_)) {
+            for pack in earlier {
+                buckets::record_object(state, &pack.place);
+            }
+            return true;
+        }
+
+        let state = &*state;
+        earlier.iter().all(|pack| {
+            plans::stored_backups(state).flat_map(Backup::objects).any(|object| object == (&pack.content, &pack.place))
+        })
     }
 
     /// The data that the order has restored, if it has succeeded and the protocol version records that.
@@ -323,6 +352,7 @@ fn end_order(backups: &mut Backups, result: &RecordBackup, now: Timestamp, proto
         occasion,
         copy,
         reading,
+        packs: result.packs.clone().map(Box::new),
         set: if has_replaced { None } else { wanted.set },
         ..Backup::new(adopted_at.unwrap_or(now), content, location)
     };

@@ -38,7 +38,7 @@ fn bytes_of_points(state: &State) -> u64 {
     let backups = stored_backups(state).filter(|backup| {
         backup.place == BackupLocation::Pacemakers && backup.requested_by.as_deref() == Some(POINT_AUTHOR)
     });
-    let stored = backups.map(|backup| &backup.content).chain(point_packages(state));
+    let stored = backups.flat_map(|backup| backup.objects().map(|(content, _)| content)).chain(point_packages(state));
     let mut sizes: BTreeMap<_, _> = stored.flat_map(|content| state.archives_of(content)).collect();
 
     // Packages that a release still uses would be stored anyway.

@@ -566,7 +566,7 @@ impl Application {
         self.backups
             .values()
             .flat_map(|backups| backups.kept.iter().chain(backups.archive.files()))
-            .map(|backup| &backup.content)
+            .flat_map(|backup| backup.objects().map(|(content, _)| content))
     }
 
     /// The version that hostnames lead to.

@@ -2,6 +2,7 @@
 
 pub mod archives;
 pub mod orders;
+pub mod packs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::records::backups::archives::Archive;
 use crate::records::backups::orders::BackupOrder;
+use crate::records::backups::packs::{PackedFiles, StoredPack};
 use crate::records::services::ServiceReference;
 use crate::records::settings::Sealed;
 
@@ -164,6 +166,8 @@ pub struct Backup {
     pub set: Option<BackupSet>,
     /// The former primary on which it stayed at a takeover, until that machine is back.
     pub left_on: Option<NodeId>,
+    /// Set if `content` is a pack, which has only the files that had changed.
+    pub packs: Option<Box<PackedFiles>>,
 }
 
 /// When and how the data of a backup was read.
@@ -206,6 +210,24 @@ impl Backup {
         self.reading.as_ref().map_or(self.at, |reading| reading.began)
     }
 
+    /// The compressed size of all its data, including what it shares with other backups.
+    pub fn size(&self) -> u64 {
+        self.packs.as_ref().map_or(self.content.size, |packs| packs.stored_bytes)
+    }
+
+    /// The stored objects that a restore needs: its own, and the packs that it shares with other backups.
+    pub fn objects(&self) -> impl Iterator<Item = (&PackageReference, &BackupLocation)> {
+        let earlier = self.packs.iter().flat_map(|packs| &packs.earlier);
+        [(&self.content, &self.place)].into_iter().chain(earlier.map(|pack| (&pack.content, &pack.place)))
+    }
+
+    /// Its own pack and the earlier packs. Empty if it is a whole archive or a dump.
+    pub fn all_packs(&self) -> Vec<StoredPack> {
+        let Some(packs) = &self.packs else { return Vec::new() };
+        let own = StoredPack { id: packs.id, content: self.content.clone(), place: self.place.clone() };
+        packs.earlier.iter().cloned().chain([own]).collect()
+    }
+
     /// A backup that has no number yet.
     pub fn new(at: Timestamp, content: PackageReference, location: BackupLocation) -> Self {
         Self {
@@ -221,6 +243,7 @@ impl Backup {
             reading: None,
             set: None,
             left_on: None,
+            packs: None,
         }
     }
 
@@ -255,7 +278,7 @@ impl Backup {
         BackupView {
             number: self.number,
             at: self.at,
-            size: self.content.size,
+            size: self.size(),
             by: self.requested_by.clone(),
             expires: self.expires,
             // Upgrade from format 7: its `pm` cannot read an application that has an unknown occasion.

@@ -272,6 +272,7 @@ fn end_order(world: &mut World, due: DueOrder, failure: Option<&str>) {
             None => Ok(Some((content, location))),
         },
         restored_size: None,
+        packs: None,
         reading: (!due.order.replaces_data()).then(|| *BackupReadInfo::dated(world.now)),
     };
     world.apply(&Command::RecordBackup(record)).unwrap();

@@ -205,6 +205,7 @@ impl BackupRunner {
             order: 0,
             outcome: Ok(Some((file.content, file.place))),
             restored_size: None,
+            packs: None,
             reading: None,
         };
         self.propose_or_log(Command::RecordBackup(command)).await;

@@ -17,10 +17,12 @@ use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::data::backups::nightly::{self, NO_SPACE, NightlyUsage, nightly_usage};
+use pacemaker_views::data::backups::packs::BucketFolder;
 
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
-use crate::data::bucket::{BucketStore, PROBE_OBJECT, SHORT_TIMEOUT, TOTAL_TIMEOUT};
+use crate::data::backups::packs::{self, PackedBackup};
+use crate::data::bucket::{BucketStore, PROBE_OBJECT, SHORT_TIMEOUT, open_known};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
 use crate::services::{Content, ServiceError};
@@ -28,6 +30,8 @@ use crate::storage::blobs::{Packages, ReceiveError};
 
 /// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
 const BACKUP_MAX_BYTES: u64 = 1 << 30;
+
+const LIMIT_ON_PACEMAKERS: &str = "which is the limit on pacemakers";
 
 /// Where new bytes are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,10 +42,25 @@ pub(in crate::data) enum Destination {
     Pacemakers,
 }
 
+impl Destination {
+    /// The folder for the objects of an order. None if the pacemakers store them.
+    pub(super) fn folder(self, state: &State, due: &DueOrder) -> Option<BucketFolder> {
+        if self != Self::Configured {
+            return None;
+        }
+
+        let number = state.buckets().current?;
+        // These names help people who look for a backup in the bucket after the cluster is lost.
+        let (workspace, name) = scope_names(state, Scope::Application(due.application));
+        let prefix = format!("{}/{}/{}/{}/", state.cluster()?.id, workspace?, name?, due.service);
+        Some(BucketFolder { number, prefix })
+    }
+}
+
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
     pub(in crate::data) async fn store(&self, due: &DueOrder, bytes: Content) -> io::Result<StoredObject> {
-        self.store_in(Destination::Configured, due, bytes).await
+        self.store_in(Destination::Configured, due, content_of(&due.order.kind), bytes).await
     }
 
     /// Fails within seconds if a bucket does not respond. An upload would wait for minutes.
@@ -58,38 +77,26 @@ impl BackupRunner {
         &self,
         destination: Destination,
         due: &DueOrder,
+        kind: ObjectContent,
         bytes: Content,
     ) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, location| StoredObject {
             reading: None,
+            packs: None,
             restored_size: Some(trailer.unpacked_size(content.size)),
             content,
             location,
         };
 
-        let target = self.context.read(|state| {
-            if destination != Destination::Configured {
-                return None;
-            }
-
-            let number = state.buckets().current?;
-            // These names help people who look for a backup in the bucket after the cluster is lost.
-            let (workspace, name) = scope_names(state, Scope::Application(due.application));
-            let cluster = state.cluster()?.id.to_owned();
-            Some((number, cluster, format!("{}/{}", workspace?, name?)))
-        });
-        let Some((number, cluster, names)) = target else {
+        let Some(BucketFolder { number, prefix }) = self.context.read(|state| destination.folder(state, due)) else {
             return Ok(stored(self.store_on_majority(due, bytes).await?, BackupLocation::Pacemakers));
         };
 
         let store = self.open(number)?;
         // Another leader may be working on the same order. `RecordBackup` finds the order in the name.
         let random = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
-        let service = &due.service;
-        let order = due.order.order;
-        let suffix = content_of(&due.order.kind).suffix();
-        let key = format!("{cluster}/{names}/{service}/{order}-{random}{suffix}{}", store.suffix());
+        let key = format!("{prefix}{}-{random}{}{}", due.order.order, kind.suffix(), store.suffix());
         let content = store.write(&key, bytes).await?;
         Ok(stored(content, BackupLocation::Bucket { number, key }))
     }
@@ -114,17 +121,22 @@ impl BackupRunner {
         }
 
         let digest = hasher.finish();
-        Ok(StoredObject {
+        let mut stored = StoredObject {
             reading: None,
+            packs: None,
             restored_size: Some(trailer.unpacked_size(size)),
             content: PackageReference { digest, size },
             location: location.clone(),
-        })
+        };
+        if ObjectContent::of(key) == Some(ObjectContent::Pack) {
+            packs::adopt(self, *number, key, &mut stored).await?;
+        }
+        Ok(stored)
     }
 
     /// Opens a known bucket.
     pub(crate) fn open(&self, number: u32) -> io::Result<BucketStore> {
-        open(&self.context, number)
+        open_known(&self.context, number)
     }
 
     /// Stores a file that a user uploads, and returns the command that makes it a backup.
@@ -199,15 +211,10 @@ impl BackupRunner {
         let received = store.receive_unnamed::<io::Error>(nightly_limit.unwrap_or(BACKUP_MAX_BYTES), bytes);
         let content = received.await.map_err(|error| match error {
             ReceiveError::Io(error) => error,
-            ReceiveError::TooLong(max_bytes) => {
-                let limit = match nightly_limit {
-                    Some(_) => "but nightly backups may only use a quarter of a pacemaker's free disk",
-                    None => "which is the limit on pacemakers",
-                };
-                let reason =
-                    format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(max_bytes));
-                ServiceError::NoSpace(reason).into()
+            ReceiveError::TooLong(max_bytes) if nightly_limit.is_some() => {
+                too_large(max_bytes, "but nightly backups may only use a quarter of a pacemaker's free disk")
             }
+            ReceiveError::TooLong(max_bytes) => too_large(max_bytes, LIMIT_ON_PACEMAKERS),
             error => io::Error::other(host::error_chain(&error)),
         })?;
 
@@ -221,8 +228,21 @@ impl BackupRunner {
     }
 }
 
-/// The content of the object that an order stores.
-const fn content_of(order: &OrderKind) -> ObjectContent {
+/// Refuses a backup that is too large for the pacemakers.
+pub(super) fn check_size_on_pacemakers(bytes: u64) -> io::Result<()> {
+    if bytes > BACKUP_MAX_BYTES {
+        return Err(too_large(BACKUP_MAX_BYTES, LIMIT_ON_PACEMAKERS));
+    }
+    Ok(())
+}
+
+fn too_large(max_bytes: u64, limit: &str) -> io::Error {
+    let reason = format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(max_bytes));
+    ServiceError::NoSpace(reason).into()
+}
+
+/// The content of the object that an order stores, unless that is a pack.
+pub(in crate::data) const fn content_of(order: &OrderKind) -> ObjectContent {
     match order {
         OrderKind::BackUp(
             None | Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion | BackupReason::Release),
@@ -235,11 +255,24 @@ const fn content_of(order: &OrderKind) -> ObjectContent {
     }
 }
 
-/// Reads a backup from where it is stored.
+/// Reads a backup from where it is stored. The files in packs become an uncompressed tar archive.
 pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: &Backup) -> io::Result<Content> {
-    match &backup.place {
-        BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
-        BackupLocation::Bucket { number, key } => open(context, *number)?.read(key, &backup.content).await,
+    match PackedBackup::of(context, packages, backup) {
+        Some(packed) => Ok(packed.archive(|_| true)),
+        None => read_object(context, packages, &backup.content, &backup.place).await,
+    }
+}
+
+/// Reads one stored object. If its bytes differ from what was written, the stream ends with an error.
+pub(super) async fn read_object(
+    context: &ClusterContext,
+    packages: &Packages,
+    content: &PackageReference,
+    place: &BackupLocation,
+) -> io::Result<Content> {
+    match place {
+        BackupLocation::Pacemakers => packages.bytes(content).await,
+        BackupLocation::Bucket { number, key } => open_known(context, *number)?.read(key, content).await,
         BackupLocation::Archive | BackupLocation::ArchiveOf(_) | BackupLocation::ServerOf(_) => {
             Err(io::Error::other("it is read from an archive or a server, and was never written to a file"))
         }
@@ -248,15 +281,4 @@ pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: 
             Err(io::Error::other(reason))
         }
     }
-}
-
-fn open(context: &ClusterContext, number: u32) -> io::Result<BucketStore> {
-    let (bucket, is_encrypted) = context.read(|state| {
-        let buckets = state.buckets();
-        (buckets.known.get(&number).cloned(), buckets.is_encrypted)
-    });
-    let bucket = bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-
-    let store = BucketStore::open(&bucket, &context.sealer, TOTAL_TIMEOUT)?;
-    Ok(if is_encrypted { store.encrypting() } else { store })
 }

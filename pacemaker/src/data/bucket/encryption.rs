@@ -1,11 +1,11 @@
 //! Encrypts and decrypts the objects of a bucket, in the `age` format.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, Write};
 use std::iter;
 use std::sync::Arc;
 
 use age::secrecy::{ExposeSecret as _, SecretString};
-use age::stream::StreamWriter;
+use age::stream::{StreamReader, StreamWriter};
 use age::{DecryptError, Decryptor, Encryptor, scrypt, x25519};
 use aws_lc_rs::digest::{SHA256, digest};
 use bech32::{Bech32, Hrp};
@@ -86,6 +86,12 @@ impl BucketKey {
             Ok::<_, io::Error>((length > 0).then(|| (Bytes::from(chunk), reader)))
         });
         Ok(chunks.boxed())
+    }
+
+    /// Like `decrypt`, for a reader that jumps. Blocks.
+    pub(super) fn decrypt_seekable<R: Read + Seek>(&self, object: R) -> io::Result<StreamReader<R>> {
+        let identity: &dyn age::Identity = &self.0;
+        Decryptor::new(object).and_then(|decryptor| decryptor.decrypt(iter::once(identity))).map_err(header_error)
     }
 }
 

@@ -83,10 +83,19 @@ impl Packages {
 
     /// The bytes of a package, from this disk or from a peer.
     pub(crate) async fn bytes(&self, package: &PackageReference) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let local = self.store.read(&package.digest, package.size, 0).await?;
+        self.bytes_from(package, 0).await
+    }
+
+    /// Like `bytes`, from an offset on. Unless that is 0, the caller must check the bytes.
+    pub(crate) async fn bytes_from(
+        &self,
+        package: &PackageReference,
+        offset: u64,
+    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let local = self.store.read(&package.digest, package.size, offset).await?;
         Ok(match local {
             Some(bytes) => bytes.boxed(),
-            None => self.fetches.stream(package, 0).boxed(),
+            None => self.fetches.stream(package, offset).boxed(),
         })
     }
 }

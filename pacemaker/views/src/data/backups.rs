@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod encryption;
 pub mod failing;
 pub mod nightly;
+pub mod packs;
 pub mod plans;
 pub mod proofs;
 pub mod releases;

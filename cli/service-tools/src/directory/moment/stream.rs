@@ -18,11 +18,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::tracker::{Index, Tracker};
-use super::{Block, Entry, Freeze, freeze_too_short, frozen_pass};
+use super::{Block, Entry, FROZEN_BUFFER_BYTES, Freeze, freeze_too_short, while_frozen};
 use crate::directory::part::Part;
-
-/// The most bytes that wait in memory during a freeze, so that its duration does not depend on the network.
-const FROZEN_BUFFER_BYTES: usize = 64 << 20;
 
 /// Identifies a copy.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -168,7 +165,8 @@ impl<W: Write> Sender<W> {
             return Err(freeze_too_short());
         }
         let mut buffer = BufWriter::with_capacity(FROZEN_BUFFER_BYTES, &mut self.output);
-        let frozen = frozen_pass(&mut self.tracker, &mut |block, bytes| write_block(&mut buffer, block, bytes))?;
+        let frozen =
+            while_frozen(|| self.tracker.run_pass(&mut |block, bytes| write_block(&mut buffer, block, bytes)))?;
         buffer.flush()?;
         frozen.ok_or_else(freeze_too_short)
     }

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use super::*;
 use crate::directory::transfer::install;
 
-fn shell(directory: &Path, script: &str) -> String {
+pub(super) fn shell(directory: &Path, script: &str) -> String {
     let output = Command::new("bash").args(["-ec", script]).current_dir(directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -3,7 +3,7 @@
 //! A file is read again unless its change time proves that it is the same. A write to a mapped file only sets that time
 //! if its page was clean. So the disk is flushed first, and only times from before that count as proof.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -54,7 +54,9 @@ pub(super) struct Tracker {
     /// When the present pass began, or its flush ended.
     started: Instant,
     buffer: Vec<u8>,
-    /// The files that the present pass was not allowed to read. None if such a file is an error.
+    /// The names that are left out.
+    excluded: HashSet<PathBuf>,
+    /// The files that the present pass could not read. None if such a file is an error.
     unreadable: Option<Vec<FileFailure>>,
 }
 
@@ -82,6 +84,38 @@ struct TrackedFile {
     attributes: Attributes,
 }
 
+impl Index {
+    /// All names, each directory before its content.
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// The size of each file that has a name, by its number. Only regular files have a size.
+    pub(super) fn file_sizes(&self) -> HashMap<usize, u64> {
+        self.entries.iter().map(|entry| (entry.file, if entry.is_file() { entry.size } else { 0 })).collect()
+    }
+
+    /// Makes the next pass hand over these blocks again.
+    pub(super) fn forget(&mut self, blocks: impl Iterator<Item = Block>) {
+        let mut files: HashMap<usize, &mut TrackedFile> =
+            self.files.values_mut().map(|file| (file.number, file)).collect();
+        for block in blocks {
+            if let Some(file) = files.get_mut(&block.file) {
+                file.stamp = None;
+                file.blocks.remove(&block.offset);
+            }
+        }
+    }
+
+    /// Follows a file system that was mounted again under another number.
+    pub(super) fn renumber_device(&mut self, old: u64, new: u64) {
+        if old != new {
+            let files = std::mem::take(&mut self.files).into_iter().filter(|((device, _), _)| *device == old);
+            self.files = files.map(|((_, inode), file)| ((new, inode), file)).collect();
+        }
+    }
+}
+
 impl Tracker {
     pub(super) fn new(parts: Vec<Part>, index: Index) -> Self {
         let inodes: HashMap<usize, Inode> = index.files.iter().map(|(inode, file)| (file.number, *inode)).collect();
@@ -104,18 +138,24 @@ impl Tracker {
             is_flush_due: false,
             started: Instant::now(),
             buffer: vec![0; block_length(BLOCK_BYTES)],
+            excluded: HashSet::new(),
             unreadable: None,
         }
     }
 
-    /// Leaves out the files that may not be read, instead of failing.
+    /// Leaves out the files that cannot be read, instead of failing.
     pub(super) fn skipping_unreadable(self) -> Self {
         Self { unreadable: Some(Vec::new()), ..self }
     }
 
-    /// The files that the last pass left out.
-    pub(super) fn into_unreadable(self) -> Vec<FileFailure> {
-        self.unreadable.unwrap_or_default()
+    /// Leaves out these names.
+    pub(super) fn excluding(self, excluded: HashSet<PathBuf>) -> Self {
+        Self { excluded, ..self }
+    }
+
+    /// The files that the last pass could not read.
+    pub(super) fn take_unreadable(&mut self) -> Vec<FileFailure> {
+        self.unreadable.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// The names that the last pass saw.
@@ -135,10 +175,8 @@ impl Tracker {
 
     /// The content of the copy after its files are resized and the files without a name are deleted.
     pub(super) fn into_index(mut self) -> Index {
-        let Index { files, entries, .. } = &mut self.index;
-        let size = |entry: &Entry| if entry.is_file() { entry.size } else { 0 };
-        let sizes: HashMap<usize, u64> = entries.iter().map(|entry| (entry.file, size(entry))).collect();
-        files.retain(|_, file| {
+        let sizes = self.index.file_sizes();
+        self.index.files.retain(|_, file| {
             let Some(size) = sizes.get(&file.number) else { return false };
             // Forgets the blocks beyond the end of the file.
             file.blocks.retain(|offset, _| offset < size);
@@ -152,12 +190,7 @@ impl Tracker {
     pub(super) fn catch_up(&mut self, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
         let mut previous = None;
         loop {
-            self.is_flush_due = true;
-            self.started = Instant::now();
-            let has_changed = self.run_pass(write)?;
-            self.is_flush_due = false;
-
-            if !has_changed {
+            if !self.run_flushed_pass(write)? {
                 return Ok(None);
             }
 
@@ -170,10 +203,19 @@ impl Tracker {
         }
     }
 
-    /// Flushes the disk of the first part, which is enough: all directories of an application are on one file system.
+    /// Makes a pass after which unchanged files need not be read again. Returns true if anything has changed.
+    pub(super) fn run_flushed_pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
+        self.is_flush_due = true;
+        self.started = Instant::now();
+        let has_changed = self.run_pass(write)?;
+        self.is_flush_due = false;
+        Ok(has_changed)
+    }
+
+    /// Flushes the disk of one part, which is enough: all directories of an application are on one file system.
     fn flush(&mut self) -> io::Result<()> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let root = self.parts.first().map(Part::path).unwrap_or_default();
+        let root = self.parts.iter().map(Part::path).find(|path| path.exists()).unwrap_or_default();
         if RELIABLE_FILE_SYSTEMS.contains(&statfs(&root)?.f_type.into()) {
             sync(&root)?;
             self.flushed = now.cast_signed() - TIME_RESOLUTION;
@@ -203,7 +245,10 @@ impl Tracker {
                 if metadata.is_dir() {
                     for child in fs::read_dir(&path)? {
                         let child = child?;
-                        pending.push((child.path(), name.join(child.file_name()), child.metadata()));
+                        let child_name = name.join(child.file_name());
+                        if !self.excluded.contains(&child_name) {
+                            pending.push((child.path(), child_name, child.metadata()));
+                        }
                     }
                 }
                 Ok(())
@@ -213,8 +258,10 @@ impl Tracker {
             match (Errno::from_io_error(&error), &mut self.unreadable) {
                 // The next pass sees what has become of a file that the application is replacing.
                 (Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP), _) => {}
-                (Some(Errno::ACCESS), Some(unreadable)) => {
-                    unreadable.push(FileFailure { path: name, reason: "Permission denied".to_owned() });
+                // Errors of the receiver have no number.
+                (Some(errno), Some(unreadable)) => {
+                    let reason = nix::errno::Errno::from_raw(errno.raw_os_error()).desc().to_owned();
+                    unreadable.push(FileFailure { path: name, reason });
                     unreadable.truncate(FAILURES_MAX);
                 }
                 _ => return Err(io::Error::other(format!("`{}` could not be copied: {error}", name.display()))),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::data::backups::nightly;
 use crate::data::backups::plans::stored_backups;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{BackupLocation, Bucket, Buckets};
+use crate::records::backups::{Backup, BackupLocation, Bucket, Buckets};
 use crate::records::cluster::LockedKey;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::replay::ReplayRule;
@@ -129,7 +129,7 @@ pub fn needed_objects(state: &State) -> BTreeSet<(u32, &str)> {
         state.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
 
     let indexes = nightly::all_backups(state).filter_map(|(.., backups)| backups.archive.index.as_ref());
-    for location in stored_backups(state).map(|backup| &backup.place).chain(indexes) {
+    for location in stored_backups(state).flat_map(Backup::objects).map(|(_, place)| place).chain(indexes) {
         if let BackupLocation::Bucket { number, key } = location {
             needed.insert((*number, key.as_str()));
         }

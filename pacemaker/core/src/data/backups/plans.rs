@@ -140,7 +140,8 @@ pub(crate) fn prune(backups: &mut Backups, protocol: ProtocolVersion) {
 
 /// The contents of backups that pacemakers keep.
 pub(crate) fn backup_contents(state: &State) -> impl Iterator<Item = &PackageReference> {
-    stored_backups(state).filter(|backup| backup.place == BackupLocation::Pacemakers).map(|backup| &backup.content)
+    let objects = stored_backups(state).flat_map(Backup::objects);
+    objects.filter(|(_, place)| **place == BackupLocation::Pacemakers).map(|(content, _)| content)
 }
 
 /// All backups, including those that are being restored, and those of deleted services.

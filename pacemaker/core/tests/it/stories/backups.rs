@@ -62,6 +62,7 @@ pub(super) fn record_outcome(world: &mut World, order: u64, outcome: Result<Opti
         order,
         outcome,
         restored_size: None,
+        packs: None,
     });
 
     world.apply(&command).unwrap();

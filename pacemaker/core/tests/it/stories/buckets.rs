@@ -116,6 +116,7 @@ fn duplicate_backup_made_by_a_second_leader_is_deleted() {
             service: service(),
             order,
             restored_size: None,
+            packs: None,
             outcome: Ok(Some(written(1, key))),
         }))
     };

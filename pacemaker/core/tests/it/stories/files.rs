@@ -153,6 +153,7 @@ pub(super) fn record_outcome(world: &mut World, outcome: Result<Option<(PackageR
         order: due.order.order,
         outcome,
         restored_size: None,
+        packs: None,
     });
     world.apply(&command).unwrap();
 }

@@ -170,6 +170,7 @@ pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
         order: due.order.order,
         outcome,
         restored_size: None,
+        packs: None,
     });
     world.apply(&command).unwrap();
 }

@@ -45,6 +45,7 @@ fn back_up_large(world: &mut World) {
         order,
         outcome: Ok(Some((content, BackupLocation::Pacemakers))),
         restored_size: Some(1 << 30),
+        packs: None,
     });
     world.apply(&command).unwrap();
 }

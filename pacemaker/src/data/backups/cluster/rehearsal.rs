@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::io;
 
-use common::api::buckets::UnknownBackup;
+use common::api::buckets::{ObjectContent, UnknownBackup};
 use common::data_ages::{self, DataAge, DataRole};
 use common::id::ServiceName;
 use common::manifest::service::{ATTACHED, PARAMETERS};
@@ -22,6 +22,7 @@ use serde::Serialize;
 use super::fetch::OpenedBackup;
 use super::verified::VerifiedObjects;
 use crate::data::archives::index::{index_object, read_chains};
+use crate::data::backups::packs::packs_in_bucket;
 use crate::data::bucket::is_lost;
 
 /// The part of an application that a restore would bring back.
@@ -222,16 +223,23 @@ impl OpenedBackup<'_> {
     }
 
     async fn verify(&self, data: &SourceData, verified: &VerifiedObjects) -> io::Result<()> {
-        let files = match data {
-            SourceData::Files(files) => files,
+        let earlier_packs;
+        let objects: Vec<_> = match data {
+            SourceData::Files(files) => files.iter().flat_map(Backup::objects).collect(),
             SourceData::Later { bucket, object } => {
                 let read = async { self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await };
-                return verified.verify(*bucket, object, read).await;
+                verified.verify(*bucket, object, read).await?;
+                if ObjectContent::of(object) != Some(ObjectContent::Pack) {
+                    return Ok(());
+                }
+
+                (_, earlier_packs) = packs_in_bucket(self.store(*bucket)?, *bucket, object).await?;
+                earlier_packs.iter().map(|pack| (&pack.content, &pack.place)).collect()
             }
         };
 
         let packages = self.backup.state.state().packages();
-        for Backup { place, content, .. } in files {
+        for (content, place) in objects {
             if let BackupLocation::Bucket { number, key } = place {
                 verified.verify(*number, key, self.store(*number)?.verify(key, content)).await?;
             } else if !packages.contains_key(&content.digest) || self.backup.missing.contains(&content.digest) {

@@ -2,6 +2,8 @@
 //!
 //! They are not recorded as a schedule: the leader finds what is due from the time of the last backup.
 
+use std::collections::BTreeSet;
+
 use common::api::services::BackupPlan;
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
@@ -114,10 +116,10 @@ pub fn nightly_usage(state: &State, id: ApplicationId, service: &ServiceName) ->
 
     let mut usage = NightlyUsage::default();
     for (application, name, backups) in all_backups(state) {
-        for (age, backup) in nightly_schedule(backups).rev().enumerate() {
-            usage.total = usage.total.saturating_add(backup.content.size);
+        for (age, (_, size)) in own_sizes(nightly_schedule(backups).rev()).enumerate() {
+            usage.total = usage.total.saturating_add(size);
             if age == 0 && (application.id, name) != (id, service) {
-                usage.reserved = usage.reserved.saturating_add(backup.content.size);
+                usage.reserved = usage.reserved.saturating_add(size);
             }
         }
     }
@@ -125,22 +127,33 @@ pub fn nightly_usage(state: &State, id: ApplicationId, service: &ServiceName) ->
     Some(usage)
 }
 
+/// Each backup with the size of its objects. A pack that several backups share counts for the first of them.
+fn own_sizes<'a>(backups: impl Iterator<Item = &'a Backup>) -> impl Iterator<Item = (&'a Backup, u64)> {
+    let mut counted = BTreeSet::new();
+    backups.map(move |backup| {
+        let contents = backup.objects().map(|(content, _)| content);
+        let own = contents.filter(|content| backup.packs.is_none() || counted.insert(&content.digest));
+        (backup, own.map(|content| content.size).fold(0, u64::saturating_add))
+    })
+}
+
 /// The oldest nightly backups that free this many bytes, as far as possible. Each service keeps its newest backup.
 pub fn surplus_backups(state: &State, mut bytes: u64) -> Vec<DeleteBackup> {
     let mut older = Vec::new();
     for (application, service, backups) in all_backups(state).filter(|(.., backups)| !backups.is_protected) {
         let irreplaceable = backups.irreplaceable();
-        let others = nightly_schedule(backups).rev().skip(1).filter(|backup| !irreplaceable.contains(&backup.number));
-        older.extend(others.map(|backup| (backup, application.id, service)));
+        let others = own_sizes(nightly_schedule(backups).rev()).skip(1);
+        let expendable = others.filter(|(backup, _)| !irreplaceable.contains(&backup.number));
+        older.extend(expendable.map(|(backup, size)| (backup, size, application.id, service)));
     }
     older.sort_by_key(|(backup, ..)| backup.at);
 
     let mut commands = Vec::new();
-    for (backup, application, service) in older {
+    for (backup, size, application, service) in older {
         if bytes == 0 {
             break;
         }
-        bytes = bytes.saturating_sub(backup.content.size);
+        bytes = bytes.saturating_sub(size);
         commands.push(DeleteBackup { application, service: service.clone(), number: backup.number });
     }
 

@@ -1,0 +1,209 @@
+//! Reads the catalog of a backup of files, and the bytes of its files from their packs.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+
+use common::assignment::PackageReference;
+use common::file_backups::{CatalogEntry, Extent, PackId, PackTrailer, TRAILER_LENGTH_BYTES};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use pacemaker_core::records::backups::packs::StoredPack;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
+use tokio_util::io::{ReaderStream, SyncIoBridge};
+use zstd::zstd_safe::{DCtx, ResetDirective};
+
+use super::archive::TarWriter;
+use crate::context::ClusterContext;
+use crate::data::bucket::open_known;
+use crate::data::seekable::{ReadSeek, SeekableStream};
+use crate::data::{BackupRunner, StoredObject};
+use crate::services::Content;
+use crate::storage::blobs::Packages;
+
+/// The most bytes that are read or passed on at once.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+/// A backup of files whose catalog can be read.
+#[derive(Clone, Debug)]
+pub(crate) struct PackedBackup {
+    storage: PackStorage,
+    /// The pack with the catalog.
+    own: PackId,
+    packs: Vec<StoredPack>,
+}
+
+/// The pacemakers and the buckets.
+#[derive(Clone, Debug)]
+struct PackStorage {
+    context: ClusterContext,
+    packages: Packages,
+}
+
+impl PackStorage {
+    /// Blocks.
+    fn open(&self, content: &PackageReference, place: &BackupLocation) -> io::Result<Box<dyn ReadSeek>> {
+        if let BackupLocation::Bucket { number, key } = place {
+            return open_known(&self.context, *number)?.open_seekable(key);
+        }
+
+        let packages = self.packages.clone();
+        let package = content.clone();
+        Ok(Box::new(SeekableStream::new(content.size, move |offset| {
+            let packages = packages.clone();
+            let package = package.clone();
+            async move { packages.bytes_from(&package, offset).await }.boxed()
+        })))
+    }
+}
+
+impl PackedBackup {
+    /// None for a backup that is a whole archive or a dump.
+    pub(crate) fn of(context: &ClusterContext, packages: &Packages, backup: &Backup) -> Option<Self> {
+        let storage = PackStorage { context: context.clone(), packages: packages.clone() };
+        Some(Self { storage, own: backup.packs.as_ref()?.id, packs: backup.all_packs() })
+    }
+
+    /// Passes each entry of the catalog to `visit`, together with `summary`.
+    pub(crate) async fn summarize<T: Send + 'static>(
+        &self,
+        mut summary: T,
+        mut visit: impl FnMut(&mut T, CatalogEntry) + Send + 'static,
+    ) -> io::Result<T> {
+        let backup = self.clone();
+        host::blocking(move || {
+            for entry in backup.catalog()? {
+                visit(&mut summary, entry?);
+            }
+            Ok(summary)
+        })
+        .await
+    }
+
+    /// An uncompressed tar archive of the entries for which `is_wanted` is true.
+    pub(crate) fn archive(self, is_wanted: impl Fn(&CatalogEntry) -> bool + Send + 'static) -> Content {
+        stream_of(move |output| {
+            let mut packs = OpenPacks::new(&self);
+            let mut archive = TarWriter::new(output);
+            for entry in self.catalog()? {
+                let entry = entry?;
+                if is_wanted(&entry) {
+                    archive.append(&entry, |extent, output| packs.copy(extent, output))?;
+                }
+            }
+            archive.finish()
+        })
+    }
+
+    /// The bytes of a regular file.
+    pub(crate) fn file(self, entry: CatalogEntry) -> Content {
+        stream_of(move |output| {
+            let mut packs = OpenPacks::new(&self);
+            let mut end = 0;
+            for extent in &entry.extents {
+                io::copy(&mut io::repeat(0).take(extent.offset.saturating_sub(end)), output)?;
+                packs.copy(extent, output)?;
+                end = extent.offset.saturating_add(extent.size);
+            }
+            io::copy(&mut io::repeat(0).take(entry.size.saturating_sub(end)), output).map(drop)
+        })
+    }
+
+    fn open(&self, id: PackId) -> io::Result<Box<dyn ReadSeek>> {
+        let pack = self.packs.iter().find(|pack| pack.id == id).ok_or_else(|| damaged("it lacks a pack"))?;
+        self.storage.open(&pack.content, &pack.place)
+    }
+
+    fn catalog(&self) -> io::Result<impl Iterator<Item = io::Result<CatalogEntry>>> {
+        let mut pack = self.open(self.own)?;
+        let trailer = read_trailer(&mut pack)?;
+
+        // The compressed catalog is small, and a restore must not keep a download of it waiting for hours.
+        let mut catalog = Vec::new();
+        pack.seek(SeekFrom::Start(trailer.catalog_position))?;
+        pack.take(trailer.catalog_length).read_to_end(&mut catalog)?;
+        if catalog.len() as u64 != trailer.catalog_length {
+            return Err(damaged("its list of files is incomplete"));
+        }
+
+        let lines = BufReader::new(zstd::Decoder::with_buffer(io::Cursor::new(catalog))?).lines();
+        Ok(lines.map(|line| {
+            let entry = line.ok().and_then(|line| serde_json::from_str(&line).ok());
+            entry.ok_or_else(|| damaged("its list of files cannot be read"))
+        }))
+    }
+}
+
+/// The packs from which files have been read.
+struct OpenPacks<'a> {
+    backup: &'a PackedBackup,
+    open: BTreeMap<PackId, Box<dyn ReadSeek>>,
+    /// Creating this for each small file would take longer than reading the file.
+    decoder: DCtx<'static>,
+}
+
+impl<'a> OpenPacks<'a> {
+    fn new(backup: &'a PackedBackup) -> Self {
+        Self { backup, open: BTreeMap::new(), decoder: DCtx::create() }
+    }
+
+    /// Writes exactly the bytes of an extent, or fails.
+    fn copy(&mut self, extent: &Extent, output: &mut dyn Write) -> io::Result<()> {
+        let pack = match self.open.entry(extent.pack) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(vacant) => vacant.insert(self.backup.open(extent.pack)?),
+        };
+        pack.seek(SeekFrom::Start(extent.position))?;
+
+        self.decoder.reset(ResetDirective::SessionOnly).map_err(|_| io::Error::other("could not reset zstd"))?;
+        let frames = BufReader::new(pack.take(extent.length));
+        let size = io::copy(&mut zstd::Decoder::with_context(frames, &mut self.decoder), output)?;
+        if size != extent.size {
+            return Err(damaged("a file has the wrong size"));
+        }
+        Ok(())
+    }
+}
+
+/// The trailer of a pack that was just stored.
+pub(super) async fn read_stored_trailer(runner: &BackupRunner, stored: &StoredObject) -> io::Result<PackTrailer> {
+    let storage = PackStorage { context: runner.context.clone(), packages: runner.packages.clone() };
+    let content = stored.content.clone();
+    let place = stored.location.clone();
+    host::blocking(move || read_trailer(&mut storage.open(&content, &place)?)).await
+}
+
+/// Blocks.
+pub(super) fn read_trailer(pack: &mut (impl Read + Seek)) -> io::Result<PackTrailer> {
+    let unreadable = || damaged("its end cannot be read");
+
+    let mut length = [0; TRAILER_LENGTH_BYTES];
+    let end = pack.seek(SeekFrom::End(0))?.checked_sub(TRAILER_LENGTH_BYTES as u64).ok_or_else(unreadable)?;
+    pack.seek(SeekFrom::Start(end))?;
+    pack.read_exact(&mut length)?;
+    let length = u64::from(u32::from_le_bytes(length));
+    if length > CHUNK_BYTES as u64 {
+        return Err(unreadable());
+    }
+
+    let mut json = Vec::new();
+    pack.seek(SeekFrom::Start(end.checked_sub(length).ok_or_else(unreadable)?))?;
+    pack.take(length).read_to_end(&mut json)?;
+    serde_json::from_slice(&json).map_err(|_| unreadable())
+}
+
+/// The bytes that blocking work writes, followed by its error.
+fn stream_of(work: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Content {
+    let (writer, reader) = tokio::io::duplex(CHUNK_BYTES);
+    let task = host::spawn_blocking(move || {
+        let mut output = BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(writer));
+        work(&mut output)?;
+        output.flush()
+    });
+
+    let outcome = stream::once(async { task.await.map_err(io::Error::other)? });
+    ReaderStream::with_capacity(reader, CHUNK_BYTES).chain(outcome.try_filter_map(async |()| Ok(None))).boxed()
+}
+
+fn damaged(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the backup is damaged: {reason}"))
+}
