@@ -84,7 +84,8 @@ pub enum CopyTask {
         /// The application's database.
         database: String,
     },
-    /// Exchanges a prepared copy with the live data, unless that was done. Prints a [`CopyReport`] of the old data.
+    /// Exchanges a prepared copy with the live data, unless that was done. Prints a [`CopyReport`] of the old data,
+    /// or `null` if the server did not start with the new data, and has its old data again.
     Exchange(FileSwap),
     /// Deletes a copy, complete or not.
     Discard(SideDatabase),

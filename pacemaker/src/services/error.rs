@@ -23,6 +23,9 @@ pub(crate) enum ServiceError {
     /// A restore has loaded the rows, but not everything else. Another attempt would have the same result.
     #[error("{0}")]
     Incomplete(String),
+    /// A swap was undone, because the server did not start with the new data. Another attempt would be another outage.
+    #[error("{0}")]
+    Undone(String),
     /// A Redis server has answered a command with an error.
     #[error("{0}")]
     RedisReply(String),
@@ -41,6 +44,7 @@ impl ServiceError {
             Self::Interrupted(_) => Self::Interrupted(message),
             Self::NoSpace(_) => Self::NoSpace(message),
             Self::Incomplete(_) => Self::Incomplete(message),
+            Self::Undone(_) => Self::Undone(message),
             Self::RedisReply(_) => Self::RedisReply(message),
             Self::Other(error) => Self::Other(io::Error::new(error.kind(), message)),
         }

@@ -70,7 +70,12 @@ impl ServerCopies<'_> {
         self.step_exchange(due, ExchangeStage::Unpaired).await?;
         let exchanged = Box::pin(self.exchange(due, host, &transfer, swap)).await;
         let replaced = match exchanged {
-            Ok(replaced) => replaced,
+            Ok(Some(replaced)) => replaced,
+            Ok(None) => {
+                let reason = "its server did not start with the new data, and has its old data again: \
+                    the server's log has the reason";
+                return Err(ServiceError::Undone(reason.to_owned()));
+            }
             Err(error) => {
                 self.step_exchange(due, ExchangeStage::Unpaired).await.map_err(interrupted)?;
                 // Only the machine knows whether the files were exchanged.
@@ -119,13 +124,14 @@ impl ServerCopies<'_> {
         self.runner.propose(Command::StepExchange(step)).await
     }
 
+    /// Returns the report of the replaced data, or none if the node has undone the exchange.
     async fn exchange(
         &self,
         due: &DueOrder,
         host: CopyHost,
         transfer: &Transfer,
         swap: FileSwap,
-    ) -> io::Result<CopyReport> {
+    ) -> io::Result<Option<CopyReport>> {
         let task = CopyTask::Exchange(swap);
         if self.list_copies(host).await?.last_swap == Some(swap) {
             return self.copy_task(host, &task).await?.parse();

@@ -15,7 +15,7 @@ use std::{env, io, thread};
 
 use common::server_copies::{CopyList, CopyPurpose, FileSwap, NewCopy, SideDatabase};
 use host::{create_private_directory, directory_size, remove_if_present, sync_directory};
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with};
 use rustix::io::Errno;
 
 use crate::runtimes::server::postgres::LIVE_DIRECTORY;
@@ -61,10 +61,14 @@ impl Places {
     pub(super) fn open() -> io::Result<Self> {
         // A task chooses its own programs, and opens no port.
         let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
-        let own = settings.data.join("copies");
-        let places = Self { settings, own, room: env::var_os(ROOM_VARIABLE).map(PathBuf::from) };
+        let places = Self::new(settings, env::var_os(ROOM_VARIABLE).map(PathBuf::from));
         places.name_replaced_data()?;
         Ok(places)
+    }
+
+    pub(super) fn new(settings: ServerSettings, room: Option<PathBuf>) -> Self {
+        let own = settings.data.join("copies");
+        Self { settings, own, room }
     }
 
     pub(super) fn live(&self) -> PathBuf {
@@ -91,6 +95,10 @@ impl Places {
 
     /// After an exchange, the replaced data has the name of the copy. It must get its own name before anything else.
     pub(super) fn name_replaced_data(&self) -> io::Result<()> {
+        let _names = match self.lock_names() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            lock => lock?,
+        };
         let Some(FileSwap { from, keep }) = self.last_swap()? else {
             return Ok(());
         };
@@ -103,6 +111,25 @@ impl Places {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             renamed => renamed.and_then(|()| sync_directory(&self.own)),
         }
+    }
+
+    /// Takes the steps of an exchange backwards, so that a kill leaves a state that the exchange also passes. No server
+    /// may use the live data.
+    pub(super) fn undo_exchange(&self, FileSwap { from, keep }: FileSwap) -> io::Result<()> {
+        let _names = self.lock_names()?;
+        let copy = self.own_path(from);
+        fs::rename(self.own_path(SideDatabase::Kept(keep)), &copy)?;
+        sync_directory(&self.own)?;
+
+        renameat_with(CWD, self.live(), CWD, &copy, RenameFlags::EXCHANGE)?;
+        sync_directory(&self.settings.data)
+    }
+
+    /// Keeps other tasks from renaming the replaced data.
+    fn lock_names(&self) -> io::Result<File> {
+        let lock = File::open(&self.own)?;
+        flock(&lock, FlockOperation::LockExclusive)?;
+        Ok(lock)
     }
 
     fn parents(&self) -> impl Iterator<Item = &PathBuf> {

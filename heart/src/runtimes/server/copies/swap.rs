@@ -1,11 +1,13 @@
 //! Makes a copy live: prepares it while production runs, and then exchanges the two data directories atomically.
 //!
 //! The copy gets a file that names the swap, so the live data itself says whether the exchange has happened. Whenever
-//! this process is killed, the live data is the old data or the new data, whole.
+//! this process is killed, the live data is the old data or the new data, whole. If the server does not start with the
+//! new data, the exchange is undone: a restore could not do that, because it needs a running server.
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use common::server_copies::{CopyReport, FileSwap, SideDatabase};
 use host::{directory_size, remove_if_present, sync_directory, write_private};
@@ -16,12 +18,16 @@ use super::places::{LockedCopy, Places, SWAP_FILE};
 use super::recovery::LOCK_OUT_SCRIPT;
 use super::{read_script, run_script};
 use crate::runtimes::server::conversion::convert;
-use crate::runtimes::server::pause::Pause;
-use crate::runtimes::server::postgres::{REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data};
+use crate::runtimes::server::pause::{PAUSE_POLL_INTERVAL, Pause};
+use crate::runtimes::server::postgres::{CONTROL_FILE, REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data};
 use crate::runtimes::server::side_server::{Clients, SideServer};
 
 /// The files in which an administrator may have changed the settings of the live server.
 const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf"];
+/// The file in a data directory with the content that its control file had at its exchange.
+const UNSTARTED_CONTROL_FILE: &str = "paasmaker-unstarted";
+/// The longest wait for the server to start with new data. It has no log to replay, so it normally takes under a second.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The most swaps that a standby can miss. After more, it sets its data aside as if it were of another database.
 const REPLACED_MAX: usize = 20;
@@ -92,21 +98,118 @@ fn match_version(copy: &LockedCopy<'_>, data: &Path, major: u32) -> io::Result<(
     remove_if_present(&converted)
 }
 
-/// Exchanges a prepared copy with the live data, unless an earlier attempt has done so.
-pub(super) fn exchange(places: &Places, swap: FileSwap) -> io::Result<CopyReport> {
+/// Exchanges a prepared copy with the live data, unless an earlier attempt has done so. None if the server did not
+/// start with the new data, and has its old data again.
+pub(super) fn exchange(places: &Places, swap: FileSwap) -> io::Result<Option<CopyReport>> {
     if places.last_swap()? != Some(swap) {
         let copy = places.lock(swap.from)?;
-        let data = copy.complete_path()?;
-        let prepared_for: FileSwap = serde_json::from_slice(&fs::read(data.join(SWAP_FILE))?)?;
-        if prepared_for != swap {
-            return Err(io::Error::other("the copy was not prepared for this swap"));
-        }
-
-        let _pause = Pause::begin(&places.settings.data)?;
-        renameat_with(CWD, places.live(), CWD, &data, RenameFlags::EXCHANGE)?;
-        sync_directory(&places.settings.data)?;
-        places.name_replaced_data()?;
+        exchange_files(places, swap, &copy.complete_path()?)?;
     }
 
-    Ok(CopyReport { bytes: directory_size(&places.own_path(SideDatabase::Kept(swap.keep))), contents: None })
+    if undo_unless_started(places, swap, START_TIMEOUT)? {
+        return Ok(None);
+    }
+    Ok(Some(CopyReport { bytes: directory_size(&places.own_path(SideDatabase::Kept(swap.keep))), contents: None }))
+}
+
+fn exchange_files(places: &Places, swap: FileSwap, data: &Path) -> io::Result<()> {
+    let prepared_for: FileSwap = serde_json::from_slice(&fs::read(data.join(SWAP_FILE))?)?;
+    if prepared_for != swap {
+        return Err(io::Error::other("the copy was not prepared for this swap"));
+    }
+    write_private(&data.join(UNSTARTED_CONTROL_FILE), &fs::read(data.join(CONTROL_FILE))?)?;
+
+    let _pause = Pause::begin(&places.settings.data)?;
+    renameat_with(CWD, places.live(), CWD, data, RenameFlags::EXCHANGE)?;
+    sync_directory(&places.settings.data)?;
+    places.name_replaced_data()
+}
+
+/// Waits until the server has started with the new data. If it does not, puts the old data back and returns true.
+fn undo_unless_started(places: &Places, swap: FileSwap, timeout: Duration) -> io::Result<bool> {
+    let live = places.live();
+    let deadline = Instant::now() + timeout;
+    while Instant::now() < deadline && !has_started(&live)? {
+        thread::park_timeout(PAUSE_POLL_INTERVAL);
+    }
+
+    // A server that has started is not paused.
+    let _pause = if has_started(&live)? { None } else { Some(Pause::begin(&places.settings.data)?) };
+    if places.last_swap()? != Some(swap) {
+        // Another attempt was faster.
+        return Ok(true);
+    }
+    // Data that has started may have writes, which must not be lost.
+    if has_started(&live)? {
+        return Ok(false);
+    }
+    places.undo_exchange(swap).map(|()| true)
+}
+
+/// True if a server has used the data since its exchange. PostgreSQL changes its control file before it admits a client.
+fn has_started(data: &Path) -> io::Result<bool> {
+    Ok(fs::read(data.join(CONTROL_FILE))? != fs::read(data.join(UNSTARTED_CONTROL_FILE))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::manifest::service::settings::AssignedSettings;
+    use common::secret::Secret;
+
+    use super::*;
+    use crate::runtimes::server::ServerSettings;
+
+    const SWAP: FileSwap = FileSwap { from: SideDatabase::Loaded(3), keep: 4 };
+
+    /// The directories of a server whose control file said `old`, and now says `new`.
+    fn exchanged_in(directory: &Path) -> Places {
+        let settings = ServerSettings {
+            program: PathBuf::new(),
+            data: directory.to_owned(),
+            port: 0,
+            is_local: true,
+            password: Secret::new(String::new()),
+            memory: 0,
+            assigned: AssignedSettings::default(),
+            lock: None,
+        };
+        let places = Places::new(settings, None);
+        let copy = places.own_path(SWAP.from);
+        write_private(&places.live().join(CONTROL_FILE), b"old").unwrap();
+        write_private(&copy.join(CONTROL_FILE), b"new").unwrap();
+        write_private(&copy.join(SWAP_FILE), &serde_json::to_vec(&SWAP).unwrap()).unwrap();
+
+        exchange_files(&places, SWAP, &copy).unwrap();
+        places
+    }
+
+    fn control_file(data: &Path) -> String {
+        fs::read_to_string(data.join(CONTROL_FILE)).unwrap()
+    }
+
+    #[test]
+    fn server_gets_its_old_data_back_if_the_new_data_does_not_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let places = exchanged_in(directory.path());
+
+        let is_undone = undo_unless_started(&places, SWAP, Duration::ZERO).unwrap();
+
+        assert!(is_undone);
+        assert_eq!(places.last_swap().unwrap(), None);
+        assert_eq!(control_file(&places.live()), "old");
+        assert_eq!(control_file(&places.own_path(SWAP.from)), "new");
+    }
+
+    #[test]
+    fn data_that_starts_at_the_last_moment_stays_live() {
+        let directory = tempfile::tempdir().unwrap();
+        let places = exchanged_in(directory.path());
+        fs::write(places.live().join(CONTROL_FILE), "started").unwrap();
+
+        let is_undone = undo_unless_started(&places, SWAP, Duration::ZERO).unwrap();
+
+        assert!(!is_undone);
+        assert_eq!(control_file(&places.live()), "started");
+        assert_eq!(control_file(&places.own_path(SideDatabase::Kept(SWAP.keep))), "old");
+    }
 }
