@@ -96,6 +96,17 @@ async fn database_gets_its_version_and_is_upgraded_without_work_on_the_server() 
 }
 
 #[tokio::test]
+async fn copy_from_before_an_upgrade_is_swapped_in_with_the_live_memberships() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let bench = Workbench::start().await?;
+
+    bench.run("database_in_its_version copy_before_the_upgrade copy_is_swapped_in_after_an_upgrade").await?;
+
+    bench.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn database_of_the_node_moves_to_a_toolchain() -> Result<()> {
     require(&[need::POSTGRES]);
     let bench = Workbench::start().await?;

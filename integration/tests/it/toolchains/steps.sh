@@ -149,6 +149,36 @@ version_is_shown_and_chosen() {
     pm deploy shop | has 'pm service upgrade shop db --to 17'
 }
 
+# Runs statements in the server of `shop`, as its administrator.
+administer() (
+    server=$("$PM" status db.shop --format json | grep -Po '"pid": *\K\d+')
+    eval "$(grep -zE '^(SERVER_PASSWORD|PORT)=' "/proc/$server/environ" | tr '\0' ' ')"
+    PGPASSWORD=$SERVER_PASSWORD psql -h 127.0.0.1 -p "$PORT" -U paasmaker -qAt -v ON_ERROR_STOP=1 postgres <<<"$1"
+)
+memberships() {
+    administer "select roleid::regrole, admin_option, inherit_option, set_option from pg_auth_members
+        where member = 'analyst'::regrole"
+}
+
+# The copy is made from the server's files, in which `analyst` is still a member of `writers`.
+copy_before_the_upgrade() {
+    administer 'create role readers; create role writers; create role analyst in role writers'
+    pm service backup shop db --every 1d
+    until pm service show shop db | grep 'any time.* since'; do pause; done
+    pm service restore shop db --to "$(date -u +%FT%T.%3NZ)" --into before
+    administer 'revoke writers from analyst; grant readers to analyst with inherit false, set false'
+}
+
+copy_is_swapped_in_after_an_upgrade() {
+    pm service upgrade shop db --to 18 --yes
+    # Version 16 has neither this role nor this setting.
+    administer "grant pg_maintain to readers; alter role readers set transaction_timeout = '1h'"
+    sql shop 'delete from items'
+    pm service restore shop --swap before --yes
+    equal "$(major_of shop) $(sql shop 'select name from items')" '18 tea'
+    equal "$(memberships)" 'readers|f|f|f'
+}
+
 upgrade_and_undo() {
     fails pm service upgrade shop db --to 15 --yes | has 'can only get PostgreSQL 16 or later'
     fails pm service upgrade shop db --to 77 --yes | has 'there is no such version'

@@ -30,6 +30,9 @@ const LOCALE_QUERY: &str = "SELECT option FROM pg_database d, to_jsonb(d) AS fie
 
 /// A query for the statements that give a server all roles of this one, with their passwords. It continues a `WITH`
 /// that defines `settings`. The owner `$1` keeps the settings that it can change itself, because they go with its data.
+///
+/// Memberships among these roles are revoked first, because older data may have more. From version 16 on, each has
+/// three options, and may have been granted several times.
 const ROLES_QUERY: &str = r", roles AS (SELECT * FROM pg_authid WHERE rolname !~ '^pg_')
 SELECT statement FROM (
 SELECT 1, format('DO %L', format('BEGIN CREATE ROLE %I; EXCEPTION WHEN duplicate_object THEN NULL; END', rolname))
@@ -39,12 +42,21 @@ UNION ALL SELECT 2, format('ALTER ROLE %I %s CONNECTION LIMIT %s PASSWORD %L%s',
         (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'),
         (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) AS rights (has, name)),
     rolconnlimit, rolpassword, ' VALID UNTIL ' || quote_literal(rolvaliduntil)) FROM roles
-UNION ALL SELECT 3, format('GRANT %s TO %I%s', roleid::regrole, rolname,
-    CASE WHEN admin_option THEN ' WITH ADMIN OPTION' END) FROM pg_auth_members JOIN roles ON roles.oid = member
-UNION ALL SELECT 4, format('ALTER ROLE %I %s', rolname, clause) FROM settings JOIN roles ON roles.oid = setrole
+UNION ALL SELECT 3, format('DO %L', format($revoke$DECLARE statement text; BEGIN FOR statement IN
+        SELECT concat('REVOKE ', roleid::regrole, ' FROM ', member::regrole,
+            CASE WHEN to_jsonb(m) ? 'set_option' THEN ' GRANTED BY ' || grantor::regrole END, ' CASCADE')
+        FROM pg_auth_members m WHERE pg_get_userbyid(member) !~ '^pg_'
+            AND ARRAY[pg_get_userbyid(roleid), pg_get_userbyid(member)] <@ %L::name[]
+    LOOP EXECUTE statement; END LOOP; END$revoke$, ARRAY(SELECT rolname FROM pg_authid)))
+UNION ALL SELECT 4, format('GRANT %s TO %I%s', roleid::regrole, rolname, CASE
+        WHEN bool_or(fields ? 'set_option') THEN format(' WITH ADMIN %s, INHERIT %s, SET %s', bool_or(admin_option)::text,
+            bool_or((fields->>'inherit_option')::bool)::text, bool_or((fields->>'set_option')::bool)::text)
+        WHEN bool_or(admin_option) THEN ' WITH ADMIN OPTION' END)
+    FROM pg_auth_members m JOIN roles ON roles.oid = member, to_jsonb(m) AS fields GROUP BY roleid, rolname
+UNION ALL SELECT 5, format('ALTER ROLE %I %s', rolname, clause) FROM settings JOIN roles ON roles.oid = setrole
     WHERE setdatabase = 0 AND (rolname <> $1::text OR name = 'client_connection_check_interval'
         OR name NOT IN (SELECT name FROM pg_settings WHERE context = 'user'))
-UNION ALL SELECT 4, format('ALTER ROLE ALL %s', clause) FROM settings WHERE setdatabase = 0 AND setrole = 0
+UNION ALL SELECT 5, format('ALTER ROLE ALL %s', clause) FROM settings WHERE setdatabase = 0 AND setrole = 0
 ) AS steps (step, statement) ORDER BY step";
 
 /// A query for what a backup of an earlier release lacks, and so takes from the live database `$1`: its limit, its

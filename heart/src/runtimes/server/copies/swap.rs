@@ -42,13 +42,15 @@ pub(super) fn prepare(places: &Places, swap: FileSwap, database: &str) -> io::Re
     for slot in fs::read_dir(data.join("pg_replslot"))? {
         remove_if_present(&slot?.path())?;
     }
+
+    // The script is in the language of the live server's version, and may name its roles and settings.
+    let live = places.live();
+    match_version(&copy, &data, major_of_data(&live)?)?;
     SideServer::start(&copy.server(&data, Clients::Administrator, Vec::new()))?.administer(|access| {
         access.script("postgres", &format!("\\set owner {database}\n{LOCK_OUT_SCRIPT}"))?;
         run_script(access, database, &script)
     })?;
 
-    let live = places.live();
-    match_version(&copy, &data, major_of_data(&live)?)?;
     for name in SETTINGS_FILES {
         match fs::read(live.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -84,8 +86,8 @@ fn match_version(copy: &LockedCopy<'_>, data: &Path, major: u32) -> io::Result<(
         )));
     }
 
-    // `pg_upgrade` logs in with the administrator's password.
-    write_private(&data.join("pg_hba.conf"), b"local all all scram-sha-256\n")?;
+    // A copy has no passwords. Only this user can connect to the sockets of a conversion.
+    write_private(&data.join("pg_hba.conf"), b"local all all trust\n")?;
     let converted: PathBuf = copy.begin_replacement()?;
     copy.fill(&converted, || {
         copy.places.reserve(data).check(data, directory_size(data))?;
