@@ -36,6 +36,8 @@ const SETTINGS: &[&str] = &[
     "listen_addresses=",
     "port=5432",
     "autovacuum=off",
+    // A subscription of a copy would take the changes that are meant for the live server.
+    "max_logical_replication_workers=0",
     // A dump locks every table, so this server needs at least as many locks as a live one with the highest
     // `max_connections`.
     "max_locks_per_transaction=1024",

@@ -133,7 +133,7 @@ async fn stored_address_works_during_a_swap_and_in_a_rehearsal() -> Result<()> {
 
 /// The statistics of a column quote its values, and scrubbing the rows does not change them.
 #[tokio::test]
-async fn preview_gets_no_statistics_of_columns() -> Result<()> {
+async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
@@ -141,16 +141,18 @@ async fn preview_gets_no_statistics_of_columns() -> Result<()> {
     fs::write(work.join("manifest.yml"), format!("{MANIFEST}services: [{{name: db, plugin: {POSTGRES}}}]\n"))?;
     forge.push("main", "with a database").await?;
     pm_line(&dev, &format!("deploy {}", work.display())).await?;
+    // `ANALYZE` keeps the statistics of a table that has become empty.
     let fill = "CREATE TABLE customers WITH (autovacuum_enabled = off) AS \
-        SELECT 'ada' AS name FROM generate_series(1, 100); ANALYZE customers;";
+        SELECT 'ada' AS name FROM generate_series(1, 100); \
+        CREATE TABLE leads WITH (autovacuum_enabled = off) AS TABLE customers; ANALYZE customers, leads; \
+        UPDATE customers SET name = 'bob'; DELETE FROM leads;";
     pm_line(&dev, &format!("service shell shop db <<< {fill}")).await?;
 
     preview_with_data(&dev, &forge, "true").await?;
 
-    let count = "SELECT format('%s rows, %s statistics', count(*), \
-        (SELECT count(*) FROM pg_stats WHERE tablename = 'customers')) FROM customers;";
-    for (workspace, expected) in [("default", "100 rows, 1 statistics"), ("shop-pr-7", "100 rows, 0 statistics")] {
-        let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {count}")).await?;
+    let query = "SELECT format('<%s>', string_agg(most_common_vals::text, ' ')) FROM pg_stats WHERE schemaname = 'public';";
+    for (workspace, expected) in [("default", "<{ada} {ada}>"), ("shop-pr-7", "<{bob}>")] {
+        let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {query}")).await?;
         assert!(output.stdout.contains(expected), "{workspace}: {output:?}");
     }
     dev.mark_passed();

@@ -18,12 +18,14 @@ use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::repositories::connection;
 use pacemaker_core::{State, protection};
+use pacemaker_views::data::server_copies;
 use pacemaker_views::definition::compile;
 use pacemaker_views::definition::previews::{self, outdated_previews};
 use pacemaker_views::repositories::connection::{DueFetch, held_fetches};
 
 use super::{Repositories, RetryReason};
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::Transfer;
 
 /// The workspace that does not appear in the names of others.
 const DEFAULT_WORKSPACE: &str = "default";
@@ -187,7 +189,31 @@ impl Repositories {
         }
 
         let define = self.context.read(|state| previews::define_preview(state, original, stub, &self.secret_opener()));
-        self.propose_and_wait(define).await
+        self.propose_and_wait(define).await?;
+
+        Box::pin(self.analyze_databases(stub, name)).await;
+        Ok(())
+    }
+
+    /// Gathers statistics of a preview's scrubbed data. It has none of the original's, and autovacuum would only analyze
+    /// the tables that change.
+    async fn analyze_databases(&self, stub: &WorkspaceStub, name: &ApplicationName) {
+        let databases: Vec<_> = self.context.read(|state| {
+            let Some(preview) = state.deployed_to(stub, name) else {
+                return Vec::new();
+            };
+            let services = preview.services.iter().map(|service| (preview.id, service.name.clone()));
+            services.filter(|(id, service)| server_copies::host_of(state, *id, service).is_some()).collect()
+        });
+
+        for (application, service) in databases {
+            let analyzed =
+                async { Transfer::new(application, &service, &self.context)?.live_server().await?.analyze().await };
+            if let Err(error) = analyzed.await {
+                // The preview works without them.
+                tracing::info!(%application, %service, %error, "could not gather the statistics of a preview's database");
+            }
+        }
     }
 
     /// Proposes a definition, and waits for its job.

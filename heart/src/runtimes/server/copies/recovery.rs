@@ -43,6 +43,18 @@ const DROP_ROLES_SCRIPT: &str = r"
 SELECT format('DROP ROLE %I', rolname) FROM pg_roles
     WHERE rolname !~ '^pg_' AND rolname NOT IN (current_user, :'owner') \gexec
 ";
+/// Removes the statistics of one database that may quote passwords: those of roles and of subscriptions.
+const FORGET_PASSWORDS_SCRIPT: &str = r"
+DELETE FROM pg_statistic WHERE starelid IN ('pg_authid'::regclass, 'pg_subscription'::regclass);
+VACUUM FULL pg_statistic;
+";
+/// Removes all subscriptions with their passwords. They would take the changes that are meant for the original.
+const DROP_SUBSCRIPTIONS_SCRIPT: &str = r"
+SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname), format('ALTER SUBSCRIPTION %I SET (slot_name = NONE)', subname),
+    format('DROP SUBSCRIPTION %I', subname)
+    FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid WHERE datname = current_database() \gexec
+VACUUM FULL pg_subscription;
+";
 /// Removes the statistics of columns, which the owner can read, and which quote their most common values.
 const FORGET_STATISTICS_SCRIPT: &str = r"
 DELETE FROM pg_statistic WHERE starelid >= 16384;
@@ -124,14 +136,18 @@ fn hand_over(access: &ServerAccess<'_>, recovery: &Recovery) -> io::Result<()> {
     let with_names = |script: &str| format!("\\set original {}\n\\set owner {owner}\n{script}", recovery.original);
     access.script("postgres", &with_names(&format!("{RENAME_SCRIPT}{LOCK_OUT_SCRIPT}")))?;
 
+    let databases = [owner.as_str(), "template1", "postgres"];
     if recovery.recipient != Recipient::Original {
-        for database in [owner.as_str(), "template1", "postgres"] {
-            access.script(database, &with_names(DISOWN_SCRIPT))?;
+        for database in databases {
+            access.script(database, &with_names(&format!("{DROP_SUBSCRIPTIONS_SCRIPT}{DISOWN_SCRIPT}")))?;
         }
         access.script("postgres", &with_names(DROP_ROLES_SCRIPT))?;
     }
     if recovery.recipient == Recipient::Preview {
         access.script(owner, FORGET_STATISTICS_SCRIPT)?;
+    }
+    for database in databases {
+        access.script(database, FORGET_PASSWORDS_SCRIPT)?;
     }
 
     if recovery.major >= COLLATION_VERSIONS && !access.rows(owner, COLLATION_CHANGED_QUERY)?.is_empty() {

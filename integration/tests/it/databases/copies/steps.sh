@@ -39,6 +39,8 @@ export_with() { pm service export postgres db | sed "0,/^CREATE TABLE/s//$1;\n&/
 create_with_neighbors() {
     create_orders
     ask "CREATE DATABASE reports; CREATE ROLE analyst LOGIN PASSWORD 'for a test'; GRANT SELECT ON orders TO analyst"
+    # The statistics quote the hashes of the passwords.
+    ask 'ANALYZE pg_authid'
     start_archive
 }
 
@@ -55,7 +57,7 @@ copies_leave_the_live_server_alone() {
     is_true "SELECT wal_bytes - $logged < 2000000 FROM pg_stat_wal"
 }
 
-has_passwords() { grep -rqF 'SCRAM-SHA-256$' "$1/global" "$1/pg_wal"; }
+has_passwords() { grep -rqF 'SCRAM-SHA-256$' "$1"; }
 
 copy_starts_when_it_is_used() {
     local name path
@@ -116,6 +118,7 @@ clone_gets_no_role() {
 
     fails grep 'as a dump' clone.log
     equal "$(in_target sql <<<'SELECT count(*) FROM orders')" 300000
+    equal "$(in_target sql <<<"SELECT count(*) FROM pg_stats WHERE tablename = 'orders'")" 1
     equal "$(in_target roles)" "$own_roles"
     equal "$(in_target databases)" "$own_databases"
 }
