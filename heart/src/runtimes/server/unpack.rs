@@ -13,7 +13,7 @@ use flate2::bufread::MultiGzDecoder;
 
 use super::space::Reserve;
 
-pub(super) use self::position::{SEGMENT_DIGITS, consistent_position, stop_position};
+pub(super) use self::position::{SEGMENT_DIGITS, stop_position};
 
 /// The longest description of a part; paths have less than 100 bytes.
 const LINE_MAX_BYTES: u64 = 4_096;
@@ -110,9 +110,9 @@ pub(super) fn begin_replay(data: &Path, target: ReplayTarget<'_>, action: &str) 
 
 /// The target for a time, in data that was just unpacked.
 pub(super) fn target_at<'a>(program: &Path, data: &Path, time: &'a str) -> io::Result<ReplayTarget<'a>> {
-    let position = stop_position(program, data, time)?.zip(consistent_position(program, data)?);
+    let position = stop_position(program, data, time, None)?;
     // Without a position, the server says what is wrong with the log.
-    Ok(position.map_or(ReplayTarget::Time(time), |(stop, consistent)| ReplayTarget::Position(stop.max(consistent))))
+    Ok(position.map_or(ReplayTarget::Time(time), ReplayTarget::Position))
 }
 
 /// The timeline of the last primary. PostgreSQL's own search would stop at a timeline of which nothing was archived.

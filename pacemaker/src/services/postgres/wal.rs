@@ -131,7 +131,8 @@ impl WalReader {
 
     /// The state of the log, without writing to it.
     pub(crate) async fn read_state(&self) -> io::Result<LogState> {
-        self.state("").await
+        let row = self.time_and_transactions("").await?;
+        self.state_with_position(&row).await
     }
 
     /// Commits an empty transaction, so that the log up to the returned position can recover the returned time:
@@ -139,19 +140,28 @@ impl WalReader {
     pub(crate) async fn commit_marker(&self) -> io::Result<LogState> {
         // The sleep puts the commit after the time, which is rounded up.
         let commit = format!(", pg_sleep(0.002), {}", marker(&self.database));
-        let mut state = self.state(&commit).await?;
+        let row = self.time_and_transactions(&commit).await?;
+        // A recovery recognizes a drop by its end, and then stops before its beginning.
+        query(&self.client, &wait_for_drop(&self.database), &[]).await?;
+
+        let mut state = self.state_with_position(&row).await?;
         state.transactions += 1;
         Ok(state)
     }
 
-    /// Reads the state with a statement that has further columns. Transactions are counted before the time is read.
-    async fn state(&self, columns: &str) -> io::Result<LogState> {
+    /// Reads the time and the number of transactions, with a statement that has further columns. Transactions are
+    /// counted before the time is read.
+    async fn time_and_transactions(&self, columns: &str) -> io::Result<Row> {
         let time = "ceil(extract(epoch FROM clock_timestamp()) * 1000)::bigint";
-        let row = self.row(&format!("SELECT {time}, {TRANSACTIONS}{columns}")).await?;
+        self.row(&format!("SELECT {time}, {TRANSACTIONS}{columns}")).await
+    }
+
+    /// Adds the present end of the log to a time and a number of transactions.
+    async fn state_with_position(&self, row: &Row) -> io::Result<LogState> {
         let end_query = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint";
         Ok(LogState {
-            at: Timestamp(number(&row, 0)),
-            transactions: number(&row, 1),
+            at: Timestamp(number(row, 0)),
+            transactions: number(row, 1),
             position: number(&self.row(end_query).await?, 0),
         })
     }
@@ -218,6 +228,15 @@ pub(super) fn marker(database: &str) -> String {
     format!(
         "pg_logical_emit_message(true, concat('{MARKER_PREFIX}', (SELECT oid FROM pg_database WHERE datname = \
          '{database}')), ''::text)"
+    )
+}
+
+/// A statement that returns when no `DROP DATABASE` is at work that has already marked this database as invalid.
+fn wait_for_drop(database: &str) -> String {
+    format!(
+        "DO $$BEGIN WHILE EXISTS (SELECT FROM pg_database JOIN pg_locks ON classid = pg_database.tableoid \
+         AND objid = pg_database.oid WHERE datname = '{database}' AND datconnlimit = -2 \
+         AND mode = 'AccessExclusiveLock') LOOP PERFORM pg_sleep(0.05); END LOOP; END$$"
     )
 }
 

@@ -14,9 +14,15 @@ use common::wal_archive::{MARKER_PREFIX, position};
 use jiff::civil::DateTime;
 use tempfile::TempDir;
 
+use crate::runtimes::server::postgres::major_of_data;
+
 /// The length of a segment's name, and the timeline at its beginning.
 pub(in crate::runtimes::server) const SEGMENT_DIGITS: usize = 24;
 const FIRST_TIMELINE: &str = "00000001";
+/// The options of `pg_waldump` that select the records of a [`LogSummary`].
+const FILTERS: [&str; 4] = ["--rmgr=Transaction", "--rmgr=Database", "--rmgr=LogicalMessage", "--rmgr=XLOG"];
+/// The first major version whose `pg_waldump` takes several of these options. Earlier versions use only the last.
+const SEVERAL_FILTERS: u32 = 15;
 
 /// A record that concerns the database with an OID.
 #[derive(Clone, Copy, Debug)]
@@ -29,39 +35,79 @@ enum Event {
     },
 }
 
-/// The position of the last commit up to a time at which the live database existed, or 0 if the log has none. None if
-/// the log has no later commit.
-pub(in crate::runtimes::server) fn stop_position(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
-    let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
-    let log = Log::open(program, data)?;
-    let Some(mut stop) = log.last_commit_before(|_, at| at > time)? else {
-        return Ok(None);
-    };
+/// The facts that a recovery needs from the log.
+#[derive(Debug, Default)]
+struct LogSummary {
+    /// The position of the last commit up to the time, or 0.
+    last_commit: u64,
+    has_later_commit: bool,
+    /// The position at which the base backup has ended. Before it, the files are not consistent.
+    backup_end: Option<u64>,
+    events: BTreeMap<u64, Event>,
+}
 
-    let mut events = BTreeMap::new();
-    for filter in ["--rmgr=Database", "--rmgr=LogicalMessage"] {
-        log.find(filter, |record| {
-            events.extend(event(record).map(|event| (record.position, event)));
-            record.position > stop
+impl LogSummary {
+    /// Adds a record of the log that follows the base backup with this `label`.
+    fn add(&mut self, record: &Record<'_>, time: DateTime, label: &str) {
+        if let Some(at) = commit_time(record.text) {
+            self.has_later_commit |= at > time;
+            if !self.has_later_commit {
+                self.last_commit = record.position;
+            }
+        }
+        if let Some(start) = record.text.strip_prefix("BACKUP_END ")
+            && label.contains(&format!("START WAL LOCATION: {} ", start.trim()))
+        {
+            self.backup_end.get_or_insert(record.position);
+        }
+        self.events.extend(event(record).map(|event| (record.position, event)));
+    }
+
+    /// The transaction that drops the database that was live at the time. It may have begun before that time, even if
+    /// it deletes the files later.
+    fn dropping_transaction(&self) -> Option<u32> {
+        let relevant = self
+            .events
+            .iter()
+            .filter(|(position, event)| **position < self.last_commit || matches!(event, Event::Dropped { .. }));
+        drop_of_live(relevant.map(|(_, event)| *event))
+    }
+}
+
+/// The position of the last commit up to a time at which the live database existed. It is not before the position that
+/// the data has `reached`, or else the end of its base backup. None if the log ends too early.
+pub(in crate::runtimes::server) fn stop_position(
+    program: &Path,
+    data: &Path,
+    time: &str,
+    reached: Option<u64>,
+) -> io::Result<Option<u64>> {
+    let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
+    let label = if reached.is_some() { String::new() } else { fs::read_to_string(data.join("backup_label"))? };
+    let log = Log::open(program, data)?;
+
+    let mut summary = LogSummary::default();
+    let filters_per_run = if major_of_data(data)? >= SEVERAL_FILTERS { FILTERS.len() } else { 1 };
+    for filters in FILTERS.chunks(filters_per_run) {
+        log.find(filters, |record| {
+            summary.add(record, time, &label);
+            false
         })?;
+    }
+    if !summary.has_later_commit {
+        return Ok(None);
     }
 
     // A drop changes the catalog long before it deletes the files, but only after the last session has ended.
-    if let Some(transaction) = drop_of_live(events.range(..stop).map(|(_, event)| *event))
-        && let Some(beginning) = log.find(&format!("--xid={transaction}"), |_| true)?
+    let mut stop = summary.last_commit;
+    if let Some(transaction) = summary.dropping_transaction()
+        && let Some(beginning) = log.find(&[format!("--xid={transaction}").as_str()], |_| true)?
+        && beginning < stop
     {
-        stop = log.last_commit_before(|position, _| position > beginning)?.unwrap_or(stop);
+        stop = log.last_commit_before(beginning)?;
     }
 
-    Ok(Some(stop))
-}
-
-/// The position at which the base backup has ended. Before it, the files are not consistent.
-pub(in crate::runtimes::server) fn consistent_position(program: &Path, data: &Path) -> io::Result<Option<u64>> {
-    let label = fs::read_to_string(data.join("backup_label"))?;
-    let is_this_backup = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
-    let is_its_end = |record: &Record<'_>| record.text.strip_prefix("BACKUP_END ").is_some_and(is_this_backup);
-    Log::open(program, data)?.find("--rmgr=XLOG", is_its_end)
+    Ok(reached.or(summary.backup_end).map(|earliest| stop.max(earliest)))
 }
 
 /// The transaction that has dropped the live database, unless another database has replaced it since.
@@ -131,25 +177,23 @@ impl Log {
         Ok(Self { program: server.with_file_name("pg_waldump"), range, _links: links })
     }
 
-    /// The position of the commit that precedes the first late commit, or 0. None if no commit is late.
-    fn last_commit_before(&self, is_late: impl Fn(u64, DateTime) -> bool) -> io::Result<Option<u64>> {
-        let mut previous = 0;
-        let mut current = 0;
-        let late = self.find("--rmgr=Transaction", |record| {
-            commit_time(record.text).is_some_and(|at| {
-                previous = current;
-                current = record.position;
-                is_late(record.position, at)
-            })
+    /// The position of the last commit before another position, or 0.
+    fn last_commit_before(&self, end: u64) -> io::Result<u64> {
+        let mut last_commit = 0;
+        self.find(&["--rmgr=Transaction"], |record| {
+            if record.position < end && commit_time(record.text).is_some() {
+                last_commit = record.position;
+            }
+            record.position >= end
         })?;
-        Ok(late.map(|_| previous))
+        Ok(last_commit)
     }
 
-    /// The position of the first wanted record, among those that an option of the program selects.
-    fn find(&self, filter: &str, mut is_wanted: impl FnMut(&Record<'_>) -> bool) -> io::Result<Option<u64>> {
+    /// The position of the first wanted record, among those that options of the program select.
+    fn find(&self, filters: &[&str], mut is_wanted: impl FnMut(&Record<'_>) -> bool) -> io::Result<Option<u64>> {
         let mut wanted_position = None;
         let mut reader = Command::new(&self.program)
-            .arg(filter)
+            .args(filters)
             .args(&self.range)
             .envs([("TZ", "UTC"), ("LC_ALL", "C")])
             .stdout(Stdio::piped())
@@ -199,5 +243,27 @@ mod tests {
         let drops = [2, 3, 5, 6].map(|count| drop_of_live(events.into_iter().take(count)));
 
         assert_eq!(drops, [None, Some(1), Some(1), None]);
+    }
+
+    #[test]
+    fn drop_that_deletes_its_files_after_the_time_is_found() {
+        let log = [
+            (0, "BACKUP_END 0/1000028"),
+            (0, "BACKUP_END 0/2000028"),
+            (7, "MESSAGE transactional, prefix \"paasmaker 16385\"; payload (0 bytes): "),
+            (7, "COMMIT 2026-01-01 10:00:00.000000 UTC"),
+            (9, "COMMIT 2026-01-01 10:00:02.000000 UTC"),
+            (8, "DROP dir 1663/16385"),
+            (10, "MESSAGE transactional, prefix \"paasmaker 16400\"; payload (0 bytes): "),
+        ];
+        let time = "2026-01-01T10:00:01".parse().unwrap();
+
+        let mut summary = LogSummary::default();
+        for (position, (transaction, text)) in (1..).zip(log) {
+            summary.add(&Record { position, transaction, text }, time, "START WAL LOCATION: 0/2000028 (file 2)");
+        }
+
+        assert_eq!((summary.backup_end, summary.last_commit, summary.has_later_commit), (Some(2), 4, true));
+        assert_eq!(summary.dropping_transaction(), Some(8));
     }
 }
