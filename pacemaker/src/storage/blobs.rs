@@ -19,6 +19,7 @@ mod disk_space;
 #[cfg(test)]
 mod fake_http_peer;
 mod fetch;
+mod files_in_use;
 mod growing;
 mod immutable;
 mod job_logs;
@@ -93,7 +94,7 @@ impl Blobs {
         let mut interval = host::ticker(SWEEP_INTERVAL);
         loop {
             interval.tick().await;
-            unused.forget(replica, proposer).await;
+            unused.forget(replica, proposer, &self.packages.in_use).await;
             seen.delete_forgotten(&self.packages.store, replica).await;
         }
     }

@@ -1,6 +1,7 @@
 //! Adds the log of a server to the newest chain of its archive, and stores and reads the files of chains.
 
 use std::io;
+use std::sync::Arc;
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
@@ -176,12 +177,17 @@ impl BackupRunner {
         transfer.wal_reader().await
     }
 
-    /// The bytes of stored files, one after the other.
+    /// The bytes of stored files, one after the other. They are not deleted before the stream is dropped.
     pub(in crate::data) fn read_files(&self, files: Vec<Backup>) -> Content {
         let runner = self.clone();
+        let in_use = self.packages.in_use.keep(&files);
         let contents = stream::iter(files).then(move |file| {
             let runner = runner.clone();
-            async move { runner.read(&file).await }
+            let in_use = Arc::clone(&in_use);
+            async move {
+                let _in_use = in_use;
+                runner.read(&file).await
+            }
         });
         contents.try_flatten().boxed()
     }

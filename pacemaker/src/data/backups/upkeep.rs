@@ -155,7 +155,8 @@ impl BackupRunner {
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
     pub(crate) async fn sweep(self) {
         let abandoned = self.context.read(buckets::abandoned_objects);
-        for (bucket, keys) in abandoned {
+        for (bucket, mut keys) in abandoned {
+            keys.retain(|key| !self.packages.in_use.has_object(bucket, key));
             if let Err(error) = self.delete_objects(bucket, keys).await {
                 tracing::warn!(bucket, %error, "could not delete old backups from a bucket; trying again in an hour");
             }

@@ -38,6 +38,8 @@ impl FileRecovery<'_> {
 
         let time = self.wanted.source.at;
         let chain = self.runner.chain_to(&self.origin, time).await?;
+        // The base may take long, and fail.
+        let _in_use = self.runner.packages.in_use.keep(&chain.files);
         self.check_major(chain.major)?;
         let new = &NewCopy { bytes: unpacked_bytes(&chain), ..new.clone() };
 

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use super::disk::blocking;
 use super::fetch::Fetches;
+use super::files_in_use::FilesInUse;
 use super::immutable::{ReferencedFile, Store, StoredFiles, final_path_in};
 use super::push::Pushes;
 use crate::consensus::peer_requests::{Pacemakers, REPLICA_PACKAGES};
@@ -67,6 +68,8 @@ pub(crate) struct Packages {
     pub(crate) fetches: Fetches,
     /// To the peers.
     pub(crate) pushes: Pushes,
+    /// The files of archives that are being read, here or in a bucket.
+    pub(crate) in_use: FilesInUse,
 }
 
 impl Packages {
@@ -77,6 +80,7 @@ impl Packages {
         Ok(Self {
             fetches: Fetches::new(store.clone(), peers.clone(), missing),
             pushes: Pushes::new(store.clone(), peers.clone()),
+            in_use: FilesInUse::default(),
             store,
         })
     }
@@ -97,7 +101,7 @@ pub(super) struct UnusedPackages(BTreeMap<Digest, Instant>);
 
 impl UnusedPackages {
     /// On the leader: proposes to remove packages that have been unused for long enough.
-    pub(super) async fn forget(&mut self, replica: &Replica, proposer: &Proposer) {
+    pub(super) async fn forget(&mut self, replica: &Replica, proposer: &Proposer, in_use: &FilesInUse) {
         if !proposer.status().is_leader {
             self.0.clear();
             return;
@@ -109,7 +113,7 @@ impl UnusedPackages {
             let grace = |digest: &Digest| {
                 if was_used(digest) { USED_GRACE } else { PACKAGE_GRACE.duration() }
             };
-            unused_packages(state, now).into_iter().map(|digest| (digest.clone(), grace(&digest))).collect()
+            unused_packages(state, now).into_iter().filter(|digest| !in_use.has_package(digest)).map(|digest| (digest.clone(), grace(&digest))).collect()
         });
         let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {

@@ -1,0 +1,65 @@
+//! The files of archives that the leader is reading.
+//!
+//! A merge or an expiry may take a file out of its archive at any time. Only the leader then deletes it, and a new
+//! leader begins each recovery again. So this list need not be in the state.
+
+use std::sync::{Arc, Weak};
+
+use common::digest::Digest;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
+use parking_lot::Mutex;
+
+/// The files that must not be deleted yet; clones share their state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FilesInUse(Arc<Mutex<Vec<Weak<[Backup]>>>>);
+
+impl FilesInUse {
+    /// Keeps files until the result is dropped.
+    #[must_use]
+    pub(crate) fn keep(&self, files: &[Backup]) -> Arc<[Backup]> {
+        let files: Arc<[Backup]> = files.into();
+        let mut lists = self.0.lock();
+        lists.retain(|list| list.strong_count() > 0);
+        lists.push(Arc::downgrade(&files));
+        files
+    }
+
+    pub(super) fn has_package(&self, digest: &Digest) -> bool {
+        self.has(|file| file.place == BackupLocation::Pacemakers && file.content.digest == *digest)
+    }
+
+    pub(crate) fn has_object(&self, bucket: u32, key: &str) -> bool {
+        let place = BackupLocation::Bucket { number: bucket, key: key.to_owned() };
+        self.has(|file| file.place == place)
+    }
+
+    fn has(&self, is_wanted: impl Fn(&Backup) -> bool) -> bool {
+        self.0.lock().iter().filter_map(Weak::upgrade).any(|files| files.iter().any(&is_wanted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::assignment::PackageReference;
+    use common::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn files_are_in_use_until_their_last_reader_has_ended() {
+        let digest = Digest::of(b"log");
+        let content = PackageReference { digest: digest.clone(), size: 3 };
+        let places = [BackupLocation::Pacemakers, BackupLocation::Bucket { number: 1, key: "log".to_owned() }];
+        let files = places.map(|place| Backup::new(Timestamp(1), content.clone(), place));
+        let in_use = FilesInUse::default();
+        let recovery = in_use.keep(&files);
+        let base = in_use.keep(&files);
+
+        drop(recovery);
+        assert!(in_use.has_package(&digest) && in_use.has_object(1, "log"));
+        assert!(!in_use.has_package(&Digest::of(b"other")) && !in_use.has_object(2, "log"));
+
+        drop(base);
+        assert!(!in_use.has_package(&digest) && !in_use.has_object(1, "log"));
+    }
+}
