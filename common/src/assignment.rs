@@ -178,7 +178,7 @@ pub struct AssignedInstance {
     /// The directories of its services (`paasmaker.service.filesystem`), named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
-    /// What it sees of the copies of its managed server, if it is a one-off command that works on them.
+    /// Its access to the copies of its managed server, if it is a one-off command that works on them.
     pub copies: Option<CopyAccess>,
     /// The instance's directories on shared storage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -36,7 +36,7 @@ impl SideDatabase {
     }
 }
 
-/// What a one-off command of a managed server sees of its copies.
+/// The part of a managed server's copies that its one-off command sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyAccess {
@@ -118,11 +118,11 @@ pub struct NewCopy {
     pub target: CopyDatabase,
     /// The expected size of its data.
     pub bytes: u64,
-    /// What it is made for.
+    /// Its purpose.
     pub purpose: CopyPurpose,
 }
 
-/// What a copy is made for.
+/// The purpose of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyPurpose {
     /// It is about to become live, so it belongs on the live server's disk.
@@ -151,9 +151,9 @@ pub struct Recovery {
     pub major: u32,
     /// The name of the database and its owner in the files.
     pub original: String,
-    /// Where the files come from.
+    /// The source of the files.
     pub input: RecoveryInput,
-    /// Who gets the copy.
+    /// The service that gets the copy.
     pub recipient: Recipient,
 }
 
@@ -224,7 +224,7 @@ impl CopyList {
 pub struct CopyReport {
     /// The size of its files.
     pub bytes: u64,
-    /// What a test has counted, such as `12 tables, 1 row`.
+    /// The counts of a test, such as `12 tables, 1 row`.
     pub contents: Option<String>,
 }
 
@@ -239,7 +239,7 @@ pub enum BaseStatus {
     Present(BaseProgress),
 }
 
-/// How far a base has followed the archive.
+/// The point up to which a base has followed the archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BaseProgress {
     /// The digest of the base backup that begins its chain.

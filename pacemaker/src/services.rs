@@ -87,7 +87,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server may take to accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long the check of an offer may take. An administrator waits for it.
+/// The time limit for the check of an offer. An administrator waits for it.
 const OFFER_CHECK_LIMIT: Duration = Duration::from_secs(10);
 
 /// The credentials of a created service.

@@ -165,7 +165,7 @@ impl Room {
     }
 }
 
-/// Deletes the bases that nobody has used for a week, and while their disk is crowded, those that were used longest
+/// Deletes the bases that have been unused for a week, and while their disk is crowded, those that were used longest
 /// ago. Blocks.
 pub(crate) fn trim_bases(directories: &Directories) {
     let parent = directories.all_copies();

@@ -125,7 +125,7 @@ pub(crate) struct AssignedProcess<'a> {
     pub(crate) env: &'a BTreeMap<String, String>,
     /// The directories of its services.
     pub(crate) directories: &'a [String],
-    /// What it sees of the copies of its managed server.
+    /// Its access to the copies of its managed server.
     pub(crate) copies: Option<CopyAccess>,
     pub(crate) shared_directories: &'a [SharedDirectory],
     pub(crate) keep: Option<&'a AssignedKeep>,

@@ -225,7 +225,7 @@ impl ServerCopies<'_> {
     }
 }
 
-/// What a task has printed.
+/// The output of a task.
 struct TaskOutput {
     json: Vec<u8>,
     warnings: String,

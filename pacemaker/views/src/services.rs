@@ -48,7 +48,7 @@ pub enum ServiceGoal {
     Absent,
 }
 
-/// What the name and the password of a service's account are derived from.
+/// The identity that the name and the password of a service's account are derived from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountIdentity {
     /// The name of an application.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::connections::keyring::Keyring;
 
-/// How long a table waits before it is fetched again. The wait is short, because it also delays a shutdown.
+/// The delay before a table is fetched again. It is short, because it also delays a shutdown.
 const KEY_WAIT: Duration = Duration::from_secs(1);
 
 /// Open while requests can use the key.

@@ -6,7 +6,7 @@
 mod mount;
 
 use std::fs::{self, File};
-use std::io;
+use std::{fmt, io};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -51,9 +51,20 @@ pub(crate) struct RoomArguments {
     data_dir: Option<PathBuf>,
 }
 
-fn parse_size(text: &str) -> Result<u64, String> {
-    let bytes = memory_bytes(text).filter(|bytes| *bytes >= SIZE_MIN_BYTES);
-    bytes.ok_or_else(|| format!("`{text}` is not a size of at least 1G, such as 20G"))
+/// An argument that is not the size of a room.
+#[derive(Debug)]
+struct InvalidSize(String);
+
+impl fmt::Display for InvalidSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}` is not a size of at least 1G, such as 20G", self.0)
+    }
+}
+
+impl std::error::Error for InvalidSize {}
+
+fn parse_size(text: &str) -> Result<u64, InvalidSize> {
+    memory_bytes(text).filter(|bytes| *bytes >= SIZE_MIN_BYTES).ok_or_else(|| InvalidSize(text.to_owned()))
 }
 
 /// Creates, grows, mounts or removes the room.

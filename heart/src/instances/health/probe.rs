@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 /// How many bytes of an error page to read.
 const PREFIX_BYTES: usize = 1024;
-/// How many bytes of HTML to read. The forms of installers begin well before that.
+/// The most bytes of HTML to read. The forms of installers begin well before that.
 const HTML_BYTES: usize = 128 << 10;
 
 /// The response to a probe.
@@ -29,7 +29,7 @@ pub(super) struct ProbeResponse {
     pub(super) html: Vec<u8>,
 }
 
-/// How much of a working page a probe waits for.
+/// The part of a working page that a probe waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeDepth {
     Head,

@@ -51,7 +51,7 @@ const SETTINGS: &[&str] = &[
 /// The setting for files that count as incomplete until they are flushed as a whole.
 pub(super) const UNFLUSHED: &str = "fsync=off";
 
-/// Who can connect to a side server.
+/// The clients that a side server admits.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Clients<'a> {
     /// The administrator, at a socket in the data directory.
@@ -60,7 +60,7 @@ pub(super) enum Clients<'a> {
     Owner(&'a str),
 }
 
-/// How to run a side server.
+/// The data, clients and settings of a side server.
 #[derive(Debug)]
 pub(super) struct SideServerSpec<'a> {
     pub(super) data: &'a Path,

@@ -34,7 +34,7 @@ use crate::runtimes::server::unpack::{
 };
 use crate::runtimes::server::variable;
 
-/// A second copy within this time gets a base, and a base that nobody has used for as long is deleted.
+/// A second copy within this time gets a base, and a base that is unused for as long is deleted.
 pub(crate) const BASE_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 const USED_FILE: &str = "used";

@@ -248,7 +248,7 @@ impl LockedCopy<'_> {
         Ok(complete)
     }
 
-    /// How to run the server of this copy.
+    /// Describes the server of this copy.
     pub(super) fn server<'a>(
         &'a self,
         data: &'a Path,
