@@ -179,7 +179,11 @@ impl Duty for BackupRunner {
 
         // An application that has moved was already started often enough.
         let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
-        let is_final = has_arrived || matches!(failure, Some(ServiceError::NoSpace(_) | ServiceError::Incomplete(_) | ServiceError::Undone(_)));
+        let is_final = has_arrived
+            || matches!(
+                failure,
+                Some(ServiceError::NoSpace(_) | ServiceError::Incomplete(_) | ServiceError::Undone(_))
+            );
         let may_repeat = pending.attempt_count < TRIES && !is_final;
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {

@@ -1,6 +1,6 @@
 //! One loop for the leader's work: it finds what is due, does it, and tries again after a failure.
 //!
-//! To add a duty, implement [`Duty`] next to its subject, and add its line to `start_duties` in `start.rs`.
+//! To add a duty, implement [`Duty`] next to its subject, and add its line to `start_duties` in `start/duties.rs`.
 //!
 //! A duty's tasks run only while this pacemaker leads. The next leader finds what is still due in the state, and starts
 //! again. So a task must be repeatable, and must record its result in the log.

@@ -6,10 +6,10 @@
 mod mount;
 
 use std::fs::{self, File};
-use std::{fmt, io};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fmt, io};
 
 use agent::NodeSettings;
 use clap::{Args, ValueHint};

@@ -18,7 +18,8 @@ use super::side_server::{PORT, WORKING_DIRECTORY};
 use super::{PASSWORD_VARIABLE, ServerSettings, run};
 
 /// Options of a server that is tried. `pg_ctl` passes them to a shell, which expands the variable.
-const PRIVATE_SERVER_OPTIONS: &str = "-c listen_addresses= -c autovacuum=off -c unix_socket_permissions=0700 -k \"$PGHOST\"";
+const PRIVATE_SERVER_OPTIONS: &str =
+    "-c listen_addresses= -c autovacuum=off -c unix_socket_permissions=0700 -k \"$PGHOST\"";
 /// The time limit for a server to start or stop, in seconds. After a crash, it reads its log again.
 const TIMEOUT_SECONDS: &str = "86400";
 

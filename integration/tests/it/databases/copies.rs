@@ -150,7 +150,8 @@ async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
 
     preview_with_data(&dev, &forge, "true").await?;
 
-    let query = "SELECT format('<%s>', string_agg(most_common_vals::text, ' ')) FROM pg_stats WHERE schemaname = 'public';";
+    let query =
+        "SELECT format('<%s>', string_agg(most_common_vals::text, ' ')) FROM pg_stats WHERE schemaname = 'public';";
     for (workspace, expected) in [("default", "<{ada} {ada}>"), ("shop-pr-7", "<{bob}>")] {
         let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {query}")).await?;
         assert!(output.stdout.contains(expected), "{workspace}: {output:?}");

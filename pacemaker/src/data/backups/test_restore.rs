@@ -208,7 +208,10 @@ fn order_of(test: &DueTest) -> DueOrder {
 fn is_unreachable(error: &ServiceError) -> bool {
     match error {
         ServiceError::Unreachable(_) | ServiceError::NotReady(_) | ServiceError::Interrupted(_) => true,
-        ServiceError::NoSpace(_) | ServiceError::Incomplete(_) | ServiceError::Undone(_) | ServiceError::RedisReply(_) => false,
+        ServiceError::NoSpace(_)
+        | ServiceError::Incomplete(_)
+        | ServiceError::Undone(_)
+        | ServiceError::RedisReply(_) => false,
         ServiceError::Other(error) => error.kind() == io::ErrorKind::ConnectionRefused,
     }
 }

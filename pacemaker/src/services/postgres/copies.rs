@@ -131,7 +131,7 @@ impl LiveServer {
     pub(crate) async fn analyze(&self) -> io::Result<()> {
         let database = connect_to(self.database(), &self.request).await?;
         for row in database.query(ANALYZE_QUERY, &[]).await.map_err(|error| io_error(&error))? {
-            database.batch_execute(row.get(0)).await.map_err(|error| io_error(&error))?;
+            database.batch_execute(row.get::<_, &str>(0)).await.map_err(|error| io_error(&error))?;
         }
         Ok(())
     }

@@ -113,7 +113,11 @@ impl UnusedPackages {
             let grace = |digest: &Digest| {
                 if was_used(digest) { USED_GRACE } else { PACKAGE_GRACE.duration() }
             };
-            unused_packages(state, now).into_iter().filter(|digest| !in_use.has_package(digest)).map(|digest| (digest.clone(), grace(&digest))).collect()
+            unused_packages(state, now)
+                .into_iter()
+                .filter(|digest| !in_use.has_package(digest))
+                .map(|digest| (digest.clone(), grace(&digest)))
+                .collect()
         });
         let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {

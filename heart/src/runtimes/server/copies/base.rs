@@ -29,9 +29,7 @@ use crate::machine::processes::boot_id;
 use crate::runtimes::server::postgres::{VERSION_FILE, program_for};
 use crate::runtimes::server::side_server::{Clients, SideServer, SideServerSpec, UNFLUSHED};
 use crate::runtimes::server::space::Reserve;
-use crate::runtimes::server::unpack::{
-    ReplayTarget, SEGMENT_DIGITS, begin_replay, stop_position, unpack,
-};
+use crate::runtimes::server::unpack::{ReplayTarget, SEGMENT_DIGITS, begin_replay, stop_position, unpack};
 use crate::runtimes::server::variable;
 
 /// A second copy within this time gets a base, and a base that is unused for as long is deleted.
@@ -143,8 +141,8 @@ fn replay(program: &Path, mut spec: SideServerSpec<'_>, reached: Option<u64>, ti
         fs::remove_file(data.join("pg_wal").join(name))?;
     }
 
-    let position =
-        stop_position(program, data, time, reached)?.ok_or_else(|| io::Error::other("the log ends before that time"))?;
+    let position = stop_position(program, data, time, reached)?
+        .ok_or_else(|| io::Error::other("the log ends before that time"))?;
 
     spec.settings = begin_replay(data, ReplayTarget::Position(position), "shutdown")?;
     spec.settings.push(UNFLUSHED.to_owned());

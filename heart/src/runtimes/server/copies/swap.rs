@@ -19,7 +19,9 @@ use super::recovery::LOCK_OUT_SCRIPT;
 use super::{read_script, run_script};
 use crate::runtimes::server::conversion::convert;
 use crate::runtimes::server::pause::{PAUSE_POLL_INTERVAL, Pause};
-use crate::runtimes::server::postgres::{CONTROL_FILE, REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data};
+use crate::runtimes::server::postgres::{
+    CONTROL_FILE, REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data,
+};
 use crate::runtimes::server::side_server::{Clients, SideServer};
 
 /// The files in which an administrator may have changed the settings of the live server.
