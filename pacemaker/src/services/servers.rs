@@ -131,7 +131,8 @@ impl ManagedService<'_> {
         propose(proposer, command).await
     }
 
-    /// The identity that the account of the service is derived from. Its own password is the one that the work was planned with.
+    /// The identity that the account of the service is derived from. Its own password is the one that the work was
+    /// planned with.
     pub(super) fn account(&self, work: &ServiceWork) -> AccountIdentity {
         let name = &self.service.name;
         self.replica.read(|state| original_account(state, self.owner, name)).unwrap_or_else(|| AccountIdentity {

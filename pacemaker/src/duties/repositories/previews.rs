@@ -195,8 +195,8 @@ impl Repositories {
         Ok(())
     }
 
-    /// Gathers statistics of a preview's scrubbed data. It has none of the original's, and autovacuum would only analyze
-    /// the tables that change.
+    /// Gathers statistics of a preview's scrubbed data. It has none of the original's, and autovacuum would only
+    /// analyze the tables that change.
     async fn analyze_databases(&self, stub: &WorkspaceStub, name: &ApplicationName) {
         let databases: Vec<_> = self.context.read(|state| {
             let Some(preview) = state.deployed_to(stub, name) else {
@@ -211,7 +211,7 @@ impl Repositories {
                 async { Transfer::new(application, &service, &self.context)?.live_server().await?.analyze().await };
             if let Err(error) = analyzed.await {
                 // The preview works without them.
-                tracing::info!(%application, %service, %error, "could not gather the statistics of a preview's database");
+                tracing::info!(%application, %service, %error, "could not analyze a preview's database");
             }
         }
     }

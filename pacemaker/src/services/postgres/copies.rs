@@ -49,8 +49,9 @@ UNION ALL SELECT 3, format('DO %L', format($revoke$DECLARE statement text; BEGIN
             AND ARRAY[pg_get_userbyid(roleid), pg_get_userbyid(member)] <@ %L::name[]
     LOOP EXECUTE statement; END LOOP; END$revoke$, ARRAY(SELECT rolname FROM pg_authid)))
 UNION ALL SELECT 4, format('GRANT %s TO %I%s', roleid::regrole, rolname, CASE
-        WHEN bool_or(fields ? 'set_option') THEN format(' WITH ADMIN %s, INHERIT %s, SET %s', bool_or(admin_option)::text,
-            bool_or((fields->>'inherit_option')::bool)::text, bool_or((fields->>'set_option')::bool)::text)
+        WHEN bool_or(fields ? 'set_option') THEN format(' WITH ADMIN %s, INHERIT %s, SET %s',
+            bool_or(admin_option)::text, bool_or((fields->>'inherit_option')::bool)::text,
+            bool_or((fields->>'set_option')::bool)::text)
         WHEN bool_or(admin_option) THEN ' WITH ADMIN OPTION' END)
     FROM pg_auth_members m JOIN roles ON roles.oid = member, to_jsonb(m) AS fields GROUP BY roleid, rolname
 UNION ALL SELECT 5, format('ALTER ROLE %I %s', rolname, clause) FROM settings JOIN roles ON roles.oid = setrole

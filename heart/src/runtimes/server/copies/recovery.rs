@@ -50,8 +50,8 @@ VACUUM FULL pg_statistic;
 ";
 /// Removes all subscriptions with their passwords. They would take the changes that are meant for the original.
 const DROP_SUBSCRIPTIONS_SCRIPT: &str = r"
-SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname), format('ALTER SUBSCRIPTION %I SET (slot_name = NONE)', subname),
-    format('DROP SUBSCRIPTION %I', subname)
+SELECT format('ALTER SUBSCRIPTION %I DISABLE', subname),
+    format('ALTER SUBSCRIPTION %I SET (slot_name = NONE)', subname), format('DROP SUBSCRIPTION %I', subname)
     FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid WHERE datname = current_database() \gexec
 VACUUM FULL pg_subscription;
 ";

@@ -28,7 +28,7 @@ use crate::runtimes::server::side_server::{Clients, SideServer};
 const SETTINGS_FILES: [&str; 3] = ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf"];
 /// The file in a data directory with the content that its control file had at its exchange.
 const UNSTARTED_CONTROL_FILE: &str = "paasmaker-unstarted";
-/// The longest wait for the server to start with new data. It has no log to replay, so it normally takes under a second.
+/// The longest wait for the server to start with new data. With no log to replay, it takes under a second.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The most swaps that a standby can miss. After more, it sets its data aside as if it were of another database.
@@ -150,7 +150,7 @@ fn undo_unless_started(places: &Places, swap: FileSwap, timeout: Duration) -> io
     places.undo_exchange(swap).map(|()| true)
 }
 
-/// True if a server has used the data since its exchange. PostgreSQL changes its control file before it admits a client.
+/// True if a server has used the data since its exchange. It changes the control file before it admits clients.
 fn has_started(data: &Path) -> io::Result<bool> {
     Ok(fs::read(data.join(CONTROL_FILE))? != fs::read(data.join(UNSTARTED_CONTROL_FILE))?)
 }
