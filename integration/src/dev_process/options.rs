@@ -1,6 +1,7 @@
 //! Options for the `pm dev` of a test.
 
 use std::fs;
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -21,6 +22,8 @@ pub struct DevOptions {
     /// An installed `pm` to use instead of the one that was built with the tests. It runs as for a new user: with an
     /// empty home directory, and only the system's programs.
     pub program: Option<PathBuf>,
+    /// The number of the user and group that run `pm dev` instead of root. They must be able to read `program`.
+    pub user: Option<u32>,
     /// Isolate applications if this machine supports it, as `pm up` does.
     pub isolated: bool,
     /// Also serve HTTPS.
@@ -54,6 +57,14 @@ impl DevOptions {
     /// The command that runs `pm`, without arguments. Its home directory is in `directory`.
     pub(super) fn command(&self, directory: &Path) -> Result<Command> {
         let mut command = Command::from(ending_with_test());
+        if let Some(user) = self.user {
+            let home = directory.join("home");
+            fs::create_dir_all(&home).context("making a home directory")?;
+            for path in [directory, home.as_path()] {
+                chown(path, Some(user), Some(user)).context("giving a directory to the user of pm dev")?;
+            }
+            command.args([format!("--reuid={user}"), format!("--regid={user}")]).arg("--clear-groups");
+        }
         if let Some(programs) = &self.postgres {
             command.args(WITH_MOUNT).arg(programs).arg("/usr/lib/postgresql");
         } else if !self.hosts.is_empty() {

@@ -1,13 +1,16 @@
 //! Each copy of a managed PostgreSQL is a server of its own. `copies/steps.sh` has the steps.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
-use anyhow::Result;
-use integration::{DevOptions, DevProcess, TestApp};
+use anyhow::{Result, ensure};
+use integration::{DevOptions, DevProcess, TestApp, pm_program};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use testing::{Released, need, require};
 
+use super::servers::NOBODY;
 use super::{POSTGRES, accidents};
 use crate::catalog::site::Site;
 use crate::full_disk::DataDisk;
@@ -78,6 +81,23 @@ async fn copies_and_clones_are_separate_from_the_live_server() -> Result<()> {
 #[tokio::test]
 async fn recoveries_are_exact_with_a_base_and_around_a_swap() -> Result<()> {
     check_on_disk(LARGE_DISK, "write_history; further_copies_use_a_base; times_around_a_swap_are_recovered").await
+}
+
+#[tokio::test]
+async fn copies_and_swaps_work_without_root() -> Result<()> {
+    // The user may not be able to read the directory of the build.
+    let programs = tempfile::tempdir()?;
+    fs::set_permissions(programs.path(), Permissions::from_mode(0o755))?;
+    let program = programs.path().join("pm");
+    ensure!(Command::new("install").arg(pm_program()?).arg(&program).status()?.success(), "could not copy pm");
+    let unprivileged = DevOptions { program: Some(program), user: Some(NOBODY), isolated: false, ..options() };
+    let mut dev = DevProcess::start_with(unprivileged).await?;
+
+    run_steps(&dev, "write_history; copies_are_made_and_swapped").await?;
+
+    dev.end_by(Signal::SIGINT).await?;
+    dev.mark_passed();
+    Ok(())
 }
 
 /// F1

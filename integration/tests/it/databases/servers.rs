@@ -17,7 +17,7 @@ use tokio::process::{Child, ChildStdin, Command};
 /// The password of the administrator, who creates the other accounts.
 pub(crate) const PASSWORD: &str = "it's the admin's";
 /// `nobody`: PostgreSQL does not run as root.
-const NOBODY: u32 = 65_534;
+pub(super) const NOBODY: u32 = 65_534;
 
 /// A client that still runs after this time is taken to be connected.
 const CONNECT_GRACE: Duration = Duration::from_millis(300);

@@ -209,6 +209,18 @@ times_around_a_swap_are_recovered() {
     equal "$(live_numbers)" '1 2 3 4 5'
 }
 
+# The second copy may come from a base. The backup is from before the first number.
+copies_are_made_and_swapped() {
+    recover_copy 1 '1'
+    recover_copy 2 '1 2'
+    fails grep 'could not use the base' copy.log
+
+    pm service restore postgres --swap check --yes
+    equal "$(live_numbers)" '1 2'
+    pm service restore postgres db --backup 1 --yes
+    equal "$(live_numbers)" ''
+}
+
 # It would write 10 GB.
 endless_rows='CREATE TABLE public.huge AS SELECT repeat(chr(120), 1000), generate_series(1, 10000000)'
 
