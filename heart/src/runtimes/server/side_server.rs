@@ -36,6 +36,8 @@ const SETTINGS: &[&str] = &[
     "listen_addresses=",
     "port=5432",
     "autovacuum=off",
+    // A subscription of a copy would take the changes that are meant for the live server.
+    "max_logical_replication_workers=0",
     // A dump locks every table, so this server needs at least as many locks as a live one with the highest
     // `max_connections`.
     "max_locks_per_transaction=1024",
@@ -49,7 +51,7 @@ const SETTINGS: &[&str] = &[
 /// The setting for files that count as incomplete until they are flushed as a whole.
 pub(super) const UNFLUSHED: &str = "fsync=off";
 
-/// Who can connect to a side server.
+/// The clients that a side server admits.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Clients<'a> {
     /// The administrator, at a socket in the data directory.
@@ -58,7 +60,7 @@ pub(super) enum Clients<'a> {
     Owner(&'a str),
 }
 
-/// How to run a side server.
+/// The data, clients and settings of a side server.
 #[derive(Debug)]
 pub(super) struct SideServerSpec<'a> {
     pub(super) data: &'a Path,

@@ -1,13 +1,16 @@
 //! Each copy of a managed PostgreSQL is a server of its own. `copies/steps.sh` has the steps.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
-use anyhow::Result;
-use integration::{DevOptions, DevProcess, TestApp};
+use anyhow::{Result, ensure};
+use integration::{DevOptions, DevProcess, TestApp, pm_program};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use testing::{Released, need, require};
 
+use super::servers::NOBODY;
 use super::{POSTGRES, accidents};
 use crate::catalog::site::Site;
 use crate::full_disk::DataDisk;
@@ -80,6 +83,23 @@ async fn recoveries_are_exact_with_a_base_and_around_a_swap() -> Result<()> {
     check_on_disk(LARGE_DISK, "write_history; further_copies_use_a_base; times_around_a_swap_are_recovered").await
 }
 
+#[tokio::test]
+async fn copies_and_swaps_work_without_root() -> Result<()> {
+    // The user may not be able to read the directory of the build.
+    let programs = tempfile::tempdir()?;
+    fs::set_permissions(programs.path(), Permissions::from_mode(0o755))?;
+    let program = programs.path().join("pm");
+    ensure!(Command::new("install").arg(pm_program()?).arg(&program).status()?.success(), "could not copy pm");
+    let unprivileged = DevOptions { program: Some(program), user: Some(NOBODY), isolated: false, ..options() };
+    let mut dev = DevProcess::start_with(unprivileged).await?;
+
+    run_steps(&dev, "write_history; copies_are_made_and_swapped").await?;
+
+    dev.end_by(Signal::SIGINT).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
 /// F1
 #[tokio::test]
 async fn copy_that_fills_the_disk_fails_no_live_write() -> Result<()> {
@@ -133,7 +153,7 @@ async fn stored_address_works_during_a_swap_and_in_a_rehearsal() -> Result<()> {
 
 /// The statistics of a column quote its values, and scrubbing the rows does not change them.
 #[tokio::test]
-async fn preview_gets_no_statistics_of_columns() -> Result<()> {
+async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
@@ -141,16 +161,19 @@ async fn preview_gets_no_statistics_of_columns() -> Result<()> {
     fs::write(work.join("manifest.yml"), format!("{MANIFEST}services: [{{name: db, plugin: {POSTGRES}}}]\n"))?;
     forge.push("main", "with a database").await?;
     pm_line(&dev, &format!("deploy {}", work.display())).await?;
+    // `ANALYZE` keeps the statistics of a table that has become empty.
     let fill = "CREATE TABLE customers WITH (autovacuum_enabled = off) AS \
-        SELECT 'ada' AS name FROM generate_series(1, 100); ANALYZE customers;";
+        SELECT 'ada' AS name FROM generate_series(1, 100); \
+        CREATE TABLE leads WITH (autovacuum_enabled = off) AS TABLE customers; ANALYZE customers, leads; \
+        UPDATE customers SET name = 'bob'; DELETE FROM leads;";
     pm_line(&dev, &format!("service shell shop db <<< {fill}")).await?;
 
     preview_with_data(&dev, &forge, "true").await?;
 
-    let count = "SELECT format('%s rows, %s statistics', count(*), \
-        (SELECT count(*) FROM pg_stats WHERE tablename = 'customers')) FROM customers;";
-    for (workspace, expected) in [("default", "100 rows, 1 statistics"), ("shop-pr-7", "100 rows, 0 statistics")] {
-        let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {count}")).await?;
+    let query =
+        "SELECT format('<%s>', string_agg(most_common_vals::text, ' ')) FROM pg_stats WHERE schemaname = 'public';";
+    for (workspace, expected) in [("default", "<{ada} {ada}>"), ("shop-pr-7", "<{bob}>")] {
+        let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {query}")).await?;
         assert!(output.stdout.contains(expected), "{workspace}: {output:?}");
     }
     dev.mark_passed();

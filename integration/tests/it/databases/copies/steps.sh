@@ -39,6 +39,8 @@ export_with() { pm service export postgres db | sed "0,/^CREATE TABLE/s//$1;\n&/
 create_with_neighbors() {
     create_orders
     ask "CREATE DATABASE reports; CREATE ROLE analyst LOGIN PASSWORD 'for a test'; GRANT SELECT ON orders TO analyst"
+    # The statistics quote the hashes of the passwords.
+    ask 'ANALYZE pg_authid'
     start_archive
 }
 
@@ -55,7 +57,7 @@ copies_leave_the_live_server_alone() {
     is_true "SELECT wal_bytes - $logged < 2000000 FROM pg_stat_wal"
 }
 
-has_passwords() { grep -rqF 'SCRAM-SHA-256$' "$1/global" "$1/pg_wal"; }
+has_passwords() { grep -rqF 'SCRAM-SHA-256$' "$1"; }
 
 copy_starts_when_it_is_used() {
     local name path
@@ -116,6 +118,7 @@ clone_gets_no_role() {
 
     fails grep 'as a dump' clone.log
     equal "$(in_target sql <<<'SELECT count(*) FROM orders')" 300000
+    equal "$(in_target sql <<<"SELECT count(*) FROM pg_stats WHERE tablename = 'orders'")" 1
     equal "$(in_target roles)" "$own_roles"
     equal "$(in_target databases)" "$own_databases"
 }
@@ -204,6 +207,18 @@ times_around_a_swap_are_recovered() {
 
     pm service restore postgres db --to "$(cat time-5)" --yes
     equal "$(live_numbers)" '1 2 3 4 5'
+}
+
+# The second copy may come from a base. The backup is from before the first number.
+copies_are_made_and_swapped() {
+    recover_copy 1 '1'
+    recover_copy 2 '1 2'
+    fails grep 'could not use the base' copy.log
+
+    pm service restore postgres --swap check --yes
+    equal "$(live_numbers)" '1 2'
+    pm service restore postgres db --backup 1 --yes
+    equal "$(live_numbers)" ''
 }
 
 # It would write 10 GB.
