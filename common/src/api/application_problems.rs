@@ -103,6 +103,8 @@ pub enum ProblemKind {
     UnprovenRecovery,
     /// Sessions are signed with a key from the code.
     KeyInCode,
+    /// The cluster has no bucket, and the backups of a service are near the size that the pacemakers accept.
+    LargeBackup,
     /// A service has no copy on another machine or in a bucket.
     OnlyCopy,
     /// A kind that a newer pacemaker has sent.

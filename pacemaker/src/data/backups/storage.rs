@@ -16,6 +16,7 @@ use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
+use pacemaker_views::data::backups::limit::BACKUP_MAX_BYTES;
 use pacemaker_views::data::backups::nightly::{self, NO_SPACE, NightlyUsage, nightly_usage};
 
 use crate::auth::random::random_key;
@@ -25,9 +26,6 @@ use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
 use crate::services::{Content, ServiceError};
 use crate::storage::blobs::{Packages, ReceiveError};
-
-/// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
-const BACKUP_MAX_BYTES: u64 = 1 << 30;
 
 /// Where new bytes are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

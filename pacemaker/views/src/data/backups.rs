@@ -1,12 +1,14 @@
 //! Decides which backups the leader makes, tests and deletes.
 //!
 //! `plans`, `nightly`, `releases` and `cluster` find the backups that are due, and `test_restores` the tests. `buckets`
-//! and `replaced` find what can be deleted. `failing` reports the problems, and `encryption` the readable objects.
+//! and `replaced` find what can be deleted. `failing` reports the problems, `limit` the backups that grow too
+//! large, and `encryption` the readable objects.
 
 pub mod buckets;
 pub mod cluster;
 pub mod encryption;
 pub mod failing;
+pub mod limit;
 pub mod nightly;
 pub mod plans;
 pub mod proofs;

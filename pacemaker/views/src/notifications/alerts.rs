@@ -22,6 +22,7 @@ use crate::certificates::view::expiring_certificates;
 use crate::crons::views::last_failure_message;
 use crate::data::backups::cluster::problem_of_cluster_backups;
 use crate::data::backups::failing::{describe_failing_backup, failing_backups};
+use crate::data::backups::limit::large_backups;
 use crate::data::backups::proofs::missing_scheduled_proof;
 use crate::data::standbys::files::explain::file_standby_problem;
 use crate::definition::rollbacks::{describe_auto_rollback, held_rollback, rolled_back_release};
@@ -80,6 +81,7 @@ pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {
         alerts.extend(unconfirmed_rollback(state, application));
         alerts.extend(failed_canary(state, application));
         alerts.extend(failing_archives(state, application));
+        alerts.extend(backups_near_limit(state, application));
         alerts.extend(unproven_recovery(state, application, now));
 
         let standby = file_standby_problem(state, application, now);
@@ -222,6 +224,19 @@ fn unproven_recovery(state: &State, application: &Application, now: Timestamp) -
     let argument = state.application_argument(application.id);
     let text = format!("{}\n`pm release rehearsals {argument}` lists the attempts.", missing.reason);
     alert::alert(state, application.id, "recovery", missing.summary, &text)
+}
+
+/// The services whose backups will soon be too large for the pacemakers.
+fn backups_near_limit(state: &State, application: &Application) -> Vec<Alert> {
+    large_backups(state, application)
+        .into_iter()
+        .filter_map(|backup| {
+            let service = backup.service;
+            let summary = format!("the backups of {service} will soon need a bucket");
+            let text = format!("{}.", backup.describe());
+            alert::alert(state, application.id, &format!("backup-size/{service}"), &summary, &text)
+        })
+        .collect()
 }
 
 /// The databases whose log cannot be archived.

@@ -11,6 +11,7 @@ use pacemaker_core::records::applications::Application;
 
 use super::Subject;
 use crate::data::backups::failing::{CORRECT_THE_CAUSE, failing_backups, has_failed_test, short_reason};
+use crate::data::backups::limit::{LargeBackup, large_backups};
 use crate::data::backups::proofs::missing_scheduled_proof;
 use crate::data::restores::dropped;
 use crate::data::risks::risk_of;
@@ -31,6 +32,9 @@ pub(super) fn problems(subject: Subject<'_>) -> Vec<ApplicationProblem> {
     }
     for backup in failing_backups(state, application.id, observed.now) {
         problems.push(failed_backup(subject, &backup));
+    }
+    for backup in large_backups(state, application) {
+        problems.push(large_backup(subject, &backup));
     }
     problems.extend(unproven_recovery(subject));
 
@@ -127,6 +131,14 @@ fn failed_backup(subject: Subject<'_>, backup: &FailingBackup) -> ApplicationPro
         at: Some(backup.at),
         remedies: subject.remedies(actions),
         ..subject.problem(ProblemKind::FailedBackup, ProblemSeverity::Incident, summary)
+    }
+}
+
+fn large_backup(subject: Subject<'_>, backup: &LargeBackup<'_>) -> ApplicationProblem {
+    let summary = format!("the backups of `{}` will soon need a bucket", backup.service);
+    ApplicationProblem {
+        detail: backup.describe(),
+        ..subject.problem(ProblemKind::LargeBackup, ProblemSeverity::Advice, summary)
     }
 }
 

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use common::api::application_problems::ProblemKind;
 use common::api::backups::{TestDepth, TestRestore};
 use common::assignment::PackageReference;
+use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName};
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{Command, OrderBackup, PlanBackups, RecordBackup, RecordTestRestore};
+use pacemaker_core::command::{Command, CommitPackage, OrderBackup, PlanBackups, RecordBackup, RecordTestRestore};
 use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_views::data::backups::failing::problems_of_backups;
 use pacemaker_views::data::backups::nightly::{self, NO_SPACE, due_nightly, nightly_usage};
 use pacemaker_views::data::backups::test_restores;
+use pacemaker_views::notifications::alerts::alerts;
 use pacemaker_views::problems::{Observations, problems_of};
 
 use super::backups::{back_up, numbers, order_task, record_outcome, service, world};
@@ -216,4 +218,36 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
     record_test(&mut world, None);
     assert_eq!(problems_of_backups(&world.state, world.now), [""; 0]);
     assert_eq!(numbers(&world), [3, 4, 5, 6, 7, 8, 9]);
+}
+
+/// F6
+#[test]
+fn backup_near_the_limit_of_the_pacemakers_is_reported_until_it_shrinks() {
+    let mut world = world(189);
+
+    for (mebibytes, is_reported) in [(716_u64, false), (717, true), (100, false)] {
+        let order = order_task(&mut world, BackupTask::Make, None);
+        let content = PackageReference { digest: Digest::of(&mebibytes.to_le_bytes()), size: mebibytes << 20 };
+        world.apply(&Command::CommitPackage(CommitPackage { package: content.clone() })).unwrap();
+        let command = Command::RecordBackup(RecordBackup {
+            reading: None,
+            application: ApplicationId(1),
+            service: service(),
+            order,
+            outcome: Ok(Some((content, BackupLocation::Pacemakers))),
+            restored_size: None,
+        });
+        world.apply(&command).unwrap();
+        world.run_for(1_000);
+
+        let observed = Observations { now: world.now, ..Observations::default() };
+        let problems = problems_of(&world.state, &[ApplicationId(1)], &observed);
+        let names_limit = |text: &str| text.contains("has 717 MiB, and backups over the limit of 1 GiB fail");
+        let reports = [
+            problems.iter().any(|problem| problem.kind == ProblemKind::LargeBackup && names_limit(&problem.detail)),
+            problems_of_backups(&world.state, world.now).iter().any(|problem| names_limit(problem)),
+            alerts(&world.state, world.now).iter().any(|alert| names_limit(&alert.notification.text)),
+        ];
+        assert_eq!(reports, [is_reported; 3], "{mebibytes} MiB");
+    }
 }

@@ -13,6 +13,7 @@ use pacemaker_core::records::backups::Backups;
 
 use crate::data::archives::plans::problems_of_archives;
 use crate::data::backups::cluster::{problem_of_cluster_backups, problem_of_pause};
+use crate::data::backups::limit::large_backups;
 use crate::data::backups::nightly::age_of;
 use crate::data::backups::unsaved::problems_of_unsaved_services;
 
@@ -81,6 +82,7 @@ pub fn problems_of_backups(state: &State, now: Timestamp) -> Vec<String> {
             .chain(unproven_backups(state, application, now))
             .chain(inconsistent_volumes(application))
             .chain(bad_files(application))
+            .chain(large_backups(state, application).into_iter().map(|backup| format!("{}.", backup.describe())))
             .map(|problem| format!("`{}`: {problem}", application.name))
     });
 
