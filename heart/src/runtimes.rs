@@ -320,6 +320,7 @@ pub fn offered(settings: &SandboxSettings, heart_directory: &Path) -> BTreeMap<P
             versions.push(FETCHED.to_owned());
         }
         versions.extend(server::icu_version(runtime.name(), &installed));
+        versions.extend(server::valkey_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
             let capabilities = crate::packages::image::capabilities(settings, heart_directory);
             versions.extend(capabilities.map(|capability| capability.version().to_owned()));

@@ -41,8 +41,8 @@ use common::api::standby::{DatabaseActivity, SlowSession};
 use common::application::ServiceSpec;
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
-use common::manifest::service::runs_in_image;
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
+use common::manifest::service::{VALKEY, VALKEY_PREFIX, runs_in_image};
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
@@ -336,7 +336,7 @@ fn request_for_offer(name: &PluginName, offer: Offer, context: &ClusterContext) 
     })
 }
 
-/// Asks a service's server for its version, such as `15.5`.
+/// Asks a service's server for its version, such as `15.5` or `valkey-9.1.0`.
 pub(crate) async fn version(
     application: ApplicationId,
     service: &ServiceName,
@@ -346,7 +346,8 @@ pub(crate) async fn version(
     let query = tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.check(request));
     let reported = query.await.map_err(io::Error::from)??;
     let version = reported.split([' ', '-']).find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
-    Ok(version.unwrap_or_default().to_owned())
+    let engine = if reported.starts_with(VALKEY) { VALKEY_PREFIX } else { "" };
+    Ok(format!("{engine}{}", version.unwrap_or_default()))
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.

@@ -17,7 +17,7 @@ use crate::manifest::shape::{KnownPlugin, Parameters, Table};
 pub use self::mongodb::MONGODB;
 pub use self::mysql::MYSQL;
 pub use self::postgres::{POSTGRES, POSTGRES_BACKUP_START, POSTGRES_SETTINGS, POSTGRES_VERSIONS};
-pub use self::redis::REDIS;
+pub use self::redis::{REDIS, VALKEY, VALKEY_PREFIX};
 pub use crate::application::{ATTACHED, FILESYSTEM, PARAMETERS};
 
 /// The key that is `true` in the credentials of an offered server that has TLS.
@@ -138,7 +138,25 @@ pub struct Server {
 
 impl Server {
     /// True if programs of one version read the data of another. Versions are numbers with dots, such as `15.5`.
+    /// Those of Valkey begin with [`VALKEY_PREFIX`].
     pub fn reads(&self, programs: &str, data: &str) -> bool {
+        match (programs.strip_prefix(VALKEY_PREFIX), data.strip_prefix(VALKEY_PREFIX)) {
+            (None, None) => self.reads_same_engine(programs, data),
+            (Some(programs), Some(data)) => self.reads_same_engine(programs, data),
+            (Some(_), None) => self.reads_same_engine(redis::LAST_COMMON_VERSION, data),
+            (None, Some(_)) => false,
+        }
+    }
+
+    /// A version with the name of its engine, such as `Valkey 9.1.0`.
+    pub fn describe_version(&self, version: &str) -> String {
+        match version.strip_prefix(VALKEY_PREFIX) {
+            Some(version) => format!("{VALKEY} {version}"),
+            None => format!("{} {version}", self.title),
+        }
+    }
+
+    fn reads_same_engine(&self, programs: &str, data: &str) -> bool {
         let major_and_minor = |version: &str| {
             let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
             Some((numbers.next()??, numbers.next().flatten()))
@@ -249,5 +267,16 @@ mod tests {
             assert!(!reads(plugin, "10", "10.11.6") && !reads(plugin, "10.6.9", "10.11.6"));
             assert!(!reads(plugin, "latest", "10.11.6"));
         }
+    }
+
+    /// Y1
+    #[test]
+    fn redis_and_valkey_read_each_others_files_only_up_to_the_fork() {
+        let reads = |programs, data| server(REDIS).unwrap().reads(programs, data);
+
+        assert!(reads("valkey-9.1.0", "7.0.15") && reads("valkey-8.0.2", "7.2.4"));
+        assert!(!reads("valkey-9.1.0", "7.4.0") && !reads("valkey-9.1.0", "8.0.2"));
+        assert!(reads("valkey-9.1.0", "valkey-8.0.2") && !reads("valkey-8.0.2", "valkey-9.1.0"));
+        assert!(!reads("8.8.0", "valkey-8.0.2") && !reads("10.0.0", "valkey-9.1.0"));
     }
 }

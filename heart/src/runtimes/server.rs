@@ -45,6 +45,7 @@ use super::Language;
 
 pub(crate) use self::missing::watch_programs;
 pub(crate) use self::postgres::icu_version;
+pub(crate) use self::redis::valkey_version;
 pub(crate) use self::supervisor::direct;
 pub use self::supervisor::force::LeasedPrimary;
 pub(crate) use self::supervisor::settings::pass_on as pass_settings_on;

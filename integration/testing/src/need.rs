@@ -101,6 +101,12 @@ pub const POSTGRES_17: Need =
 pub const OTHER_MYSQL_SERVERS: Need = new("MySQL and a newer MariaDB", "scripts/install-test-tools --soak", || {
     existing_path("/opt/paasmaker-tests/mysql-servers")
 });
+/// The fork of Redis, in a version with a format of its own.
+pub const VALKEY: Need =
+    new("Valkey", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/valkey/bin/valkey-server"));
+/// A Redis whose format neither Valkey nor the system's Redis reads.
+pub const REDIS_8: Need =
+    new("Redis 8", INSTALL_SCRIPT, || existing_path("/opt/paasmaker-tests/redis-8/bin/redis-server"));
 /// The builder of Dockerfiles, as a node fetches it.
 pub const BUILDKIT: Need = new("BuildKit", INSTALL_SCRIPT, || find_in_cache("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.

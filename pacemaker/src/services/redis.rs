@@ -181,8 +181,12 @@ impl Provider for Redis {
             client.info(b"server")
         })
         .await??;
-        let version = info.lines().find_map(|line| line.strip_prefix("redis_version:"));
-        Ok(format!("Redis {}", version.unwrap_or_default()))
+        let version = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+        // Every Valkey also claims to be Redis 7.2.
+        Ok(match version("valkey_version:") {
+            Some(version) => format!("{} {version}", service::VALKEY),
+            None => format!("Redis {}", version("redis_version:").unwrap_or_default()),
+        })
     }
 }
 

@@ -6,6 +6,13 @@ use crate::application::StopSignal;
 /// Keys with their own prefix on a Redis server.
 pub const REDIS: &str = "paasmaker.service.redis";
 
+/// The name of the fork of Redis that some systems install instead.
+pub const VALKEY: &str = "Valkey";
+/// The beginning of a version of Valkey, as in `valkey-9.1.0`. A node offers such a version if it would start Valkey.
+pub const VALKEY_PREFIX: &str = "valkey-";
+/// The last version of Redis whose files Valkey reads. Since then, each of them has its own formats.
+pub(super) const LAST_COMMON_VERSION: &str = "7.2";
+
 pub(super) const KIND: ServiceKind = ServiceKind {
     plugin: REDIS,
     port: 6379,

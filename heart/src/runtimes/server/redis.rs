@@ -8,10 +8,11 @@ use std::{fs, io};
 
 use common::digest::Digest;
 use common::isolation::ISOLATED_VARIABLE;
+use common::manifest::service::VALKEY_PREFIX;
 use common::secret::Secret;
 
 use super::{ServerKind, ServerSettings};
-use crate::runtimes::Language;
+use crate::runtimes::{Installed, Language};
 
 /// Runs in the newest version, which can read the data of older versions.
 pub(super) const REDIS: ServerKind = ServerKind {
@@ -31,6 +32,18 @@ const DEFAULT_ACCOUNT_PREFIX: &str = "user default ";
 
 /// The commands with which a client makes the server connect to any address, from the machine's network.
 const CONNECTING_COMMANDS: [&str; 3] = ["MIGRATE", "REPLICAOF", "SLAVEOF"];
+
+/// The version that a node offers in addition if its newest program is Valkey. Links are resolved, so the name of the
+/// program tells its engine.
+pub(crate) fn valkey_version(runtime: &str, installed: &[Installed]) -> Option<String> {
+    if runtime != REDIS.runtime {
+        return None;
+    }
+
+    let newest = installed.last()?;
+    let is_valkey = newest.program.file_name()?.to_string_lossy().starts_with("valkey");
+    is_valkey.then(|| format!("{VALKEY_PREFIX}{}", newest.version))
+}
 
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let data = settings.directory("redis", |data| fs::create_dir(data))?;

@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use integration::{DevProcess, TestApp, eventually};
 use serde_json::Value;
+use testing::need;
 use tokio::process::Command;
 
 use super::addresses::managed_url;
@@ -40,6 +41,27 @@ const DUMP_KEYS: &str = r"
     end
     table.sort(said)
     return #said .. redis.sha1hex(table.concat(said))";
+
+/// Adds the types that each server stores in its own way.
+const FILL_MORE: &str = r"
+    local key = function(name) return ARGV[1] .. name end
+    redis.call('sadd', key('small'), 'a', -5, 70000)
+    redis.call('zadd', key('scores'), '-inf', 'a', 'inf', 'b')
+    for _, size in ipairs({1, 100}) do
+        redis.call('hset', key('fields' .. size), 'a', string.rep('x', size), 'b', 2)
+        redis.call('hpexpireat', key('fields' .. size), '4000000000000', 'FIELDS', 1, 'a')
+    end
+    return 1";
+/// Prints what `FILL` and `FILL_MORE` have created, in the same way on every server.
+const READ_KEYS: &str = r"
+    local read = function(command, name, ...) return redis.call(command, ARGV[1] .. name, ...) end
+    local small = read('smembers', 'small')
+    table.sort(small)
+    return {
+        read('strlen', 'day'), read('pttl', 'day') > 80000000, read('lrange', 'list', 0, -1), small,
+        read('zrange', 'scores', 0, -1, 'WITHSCORES'), read('xrange', 'stream', '-', '+'),
+        read('xpending', 'stream', 'group'), read('hmget', 'fields1', 'a', 'b'), read('hmget', 'fields100', 'a', 'b'),
+    }";
 
 /// The Redis of an application, accessed with an account that may do everything there.
 struct Keys {
@@ -133,6 +155,59 @@ async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     assert_eq!(shop.dump().await?.split_at(1).0, "0");
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
+    dev.mark_passed();
+    Ok(())
+}
+
+/// Y1
+#[tokio::test]
+async fn backups_of_redis_8_and_valkey_restore_on_the_other_servers() -> Result<()> {
+    let programs = [need::REDIS_8.path(), need::VALKEY.path()];
+    let dev = DevProcess::start_isolated().await?;
+    with_redis(&dev, "old", MANAGED).await?;
+    let old = Keys::for_app(&dev, "old", None).await?;
+    let has_field_expiry = !old.redis_cli(&["command", "info", "hpexpireat"]).await?.is_empty();
+    let file = dev.directory().join("keys").display().to_string();
+    let mut expected: Option<String> = None;
+
+    // The keys go from Redis 8 to Valkey and back, and each time also to the system's Redis.
+    for (name, program) in [("first", &programs[0]), ("second", &programs[1]), ("third", &programs[0])] {
+        let server = servers::redis_from(program).await?;
+        server.offer(&dev, OFFERED, "default").await?;
+        with_redis(&dev, name, OFFERED).await?;
+        let keys = Keys::for_app(&dev, name, Some(server.port)).await?;
+        if expected.is_none() {
+            keys.fill().await?;
+            keys.redis_cli(&["eval", FILL_MORE, "0", &keys.prefix]).await?;
+        } else {
+            dev.pm(&["service", "restore", name, "cache", "--file", &file, "--yes"]).await?.success()?;
+        }
+
+        let content = keys.redis_cli(&["eval", READ_KEYS, "0", &keys.prefix]).await?;
+        assert!(content.starts_with("3000000"), "{content}");
+        assert_eq!(content, *expected.get_or_insert_with(|| content.clone()), "{name}");
+        piped(&dev, &["service", "export", name], None, "keys").await?;
+        let refused = piped(&dev, &["service", "import", "old", "cache"], Some("keys"), "said").await;
+        assert!(has_field_expiry || format!("{refused:?}").contains("has fields that expire"), "{refused:?}");
+
+        for hash in ["fields1", "fields100"].map(|hash| format!("{}{hash}", keys.prefix)) {
+            let expiries = keys.redis_cli(&["hpexpiretime", &hash, "FIELDS", "2", "a", "b"]).await?;
+            assert_eq!(expiries, "4000000000000\n-1", "{hash}");
+            keys.redis_cli(&["hpersist", &hash, "FIELDS", "1", "a"]).await?;
+        }
+        piped(&dev, &["service", "export", name], None, "lasting").await?;
+        old.redis_cli(&["flushall"]).await?;
+        piped(&dev, &["service", "import", "old", "cache"], Some("lasting"), "said").await?;
+        assert_eq!(old.redis_cli(&["eval", READ_KEYS, "0", ""]).await?, content, "{name}");
+
+        dev.pm(&["delete", name, "--yes", "--no-backup"]).await?.success()?;
+        eventually("the offer is removed", || async {
+            dev.pm(&["offer", "remove", OFFERED]).await.ok()?.success().ok()
+        })
+        .await?;
+    }
+
+    dev.pm(&["delete", "old", "--yes"]).await?.success()?;
     dev.mark_passed();
     Ok(())
 }

@@ -213,6 +213,11 @@ pub(crate) async fn mariadb() -> Result<Server> {
 /// Redis with the password of `default`.
 pub(crate) async fn redis() -> Result<Server> {
     require(&[need::REDIS]);
+    redis_from(Path::new("/usr/bin/redis-server")).await
+}
+
+/// Like [`redis`], with another program.
+pub(crate) async fn redis_from(program: &Path) -> Result<Server> {
     let directory = server_dir()?;
     let ports = PortRange::take()?;
     let settings = directory.path().join("redis.conf");
@@ -227,7 +232,7 @@ pub(crate) async fn redis() -> Result<Server> {
     }
 
     let arguments = [path_to_string(&settings)?];
-    Server::new(Path::new("/usr/bin/redis-server"), (directory, ports), &arguments).await
+    Server::new(program, (directory, ports), &arguments).await
 }
 
 fn path_to_string(path: &Path) -> Result<String> {

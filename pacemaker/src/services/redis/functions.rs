@@ -4,6 +4,8 @@
 
 use std::io::{self, BufRead, Write};
 
+use super::rdb::FUNCTIONS_VERSION;
+use super::rdb::trailer::{seal, unseal};
 use super::wire::{RespClient, VALUE_MAX_BYTES, read_bulk, write_command};
 
 /// The name of the command.
@@ -44,7 +46,10 @@ pub(super) fn read(input: &mut impl BufRead, word_count: u64) -> io::Result<Vec<
     let payload = word()?;
     // The last word says what happens to existing functions, but that depends on the kind of import.
     word()?;
-    Ok(payload)
+
+    // All servers store functions in the same way. A damaged payload stays as it is, so that the server refuses it.
+    let portable = unseal(&payload).map(|(functions, _)| seal(functions.to_vec(), FUNCTIONS_VERSION));
+    Ok(portable.unwrap_or(payload))
 }
 
 /// Replaces the live libraries that have the same names.

@@ -2,15 +2,26 @@
 //!
 //! Values are not decoded. A value in a snapshot has the same bytes as in the answer to `DUMP`, which only adds a
 //! version and a checksum. So it is enough to know where each kind of value ends.
+//!
+//! An import fits these values to its server: `trailer` lowers their versions, and `convert` rewrites the kinds that
+//! the server lacks.
+
+pub(super) mod convert;
+mod listpack;
+pub(super) mod trailer;
 
 use std::io::{self, Read};
 
+use self::trailer::seal;
 use super::wire::VALUE_MAX_BYTES;
 
 /// The newest format whose kinds of values are all known here: that of Redis 7.4 and 8.0.
 const NEWEST_VERSION: u16 = 12;
+/// The format of Valkey 9, and the beginning of its snapshots. Earlier versions have the format of Redis 7.2.
+const VALKEY_VERSION: u16 = 80;
+const VALKEY_HEADER: &str = "VALKEY080";
 /// The first format of servers with functions.
-const FUNCTIONS_VERSION: u16 = 10;
+pub(super) const FUNCTIONS_VERSION: u16 = 10;
 
 /// The first bytes of the records that are not keys.
 const FUNCTION: u8 = 245;
@@ -26,23 +37,6 @@ const END: u8 = 255;
 /// The size of a time or a score, and of the ID of a stream's entry.
 const NUMBER_BYTES: u64 = 8;
 const ID_BYTES: u64 = 16;
-
-/// The remainders of all bytes for Redis' checksum, CRC-64 with the polynomial of Jones.
-static CRC_TABLE: [u64; 256] = {
-    let mut table = [0; 256];
-    let mut byte = 0;
-    while byte < 256 {
-        let mut remainder = byte as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            remainder = (remainder >> 1) ^ ((remainder & 1) * 0x95ac_9329_ac4b_c9b5);
-            bit += 1;
-        }
-        table[byte] = remainder;
-        byte += 1;
-    }
-    table
-};
 
 pub(super) enum Record {
     /// The following keys are in the database with this number.
@@ -66,10 +60,8 @@ enum StringHead {
 }
 
 pub(super) struct Snapshot<R> {
-    input: R,
+    reader: ValueReader<R>,
     version: u16,
-    /// The bytes that have been read of the present record or value.
-    bytes: Vec<u8>,
     /// The records of all functions so far.
     functions: Vec<u8>,
 }
@@ -81,32 +73,33 @@ impl<R: Read> Snapshot<R> {
         input.read_exact(&mut header)?;
         let header = String::from_utf8_lossy(&header);
 
-        match header.strip_prefix("REDIS").and_then(|digits| digits.parse::<u16>().ok()) {
-            Some(version) if version <= NEWEST_VERSION => {
-                Ok(Self { input, version, bytes: Vec::new(), functions: Vec::new() })
-            }
-            _ => Err(io::Error::other(format!("its format, {header}, is too new"))),
-        }
+        let version = match header.strip_prefix("REDIS").and_then(|digits| digits.parse::<u16>().ok()) {
+            Some(version) if version <= NEWEST_VERSION => version,
+            _ if header == VALKEY_HEADER => VALKEY_VERSION,
+            _ => return Err(io::Error::other(format!("its format, {header}, is too new"))),
+        };
+        Ok(Self { reader: ValueReader { input, bytes: Vec::new() }, version, functions: Vec::new() })
     }
 
     /// The next key or database; none at the end.
     pub(super) fn next(&mut self) -> io::Result<Option<Record>> {
         let mut expiry = 0;
         loop {
-            self.bytes.clear();
-            match self.byte()? {
+            let reader = &mut self.reader;
+            reader.bytes.clear();
+            match reader.byte()? {
                 END => return Ok(None),
-                DATABASE => return Ok(Some(Record::Database(self.length()?))),
-                EXPIRY => expiry = u64::from_le_bytes(self.array()?),
+                DATABASE => return Ok(Some(Record::Database(reader.length()?))),
+                EXPIRY => expiry = u64::from_le_bytes(reader.array()?),
                 FUNCTION => {
-                    self.skip_strings(1)?;
-                    self.functions.append(&mut self.bytes);
+                    reader.skip_strings(1)?;
+                    self.functions.append(&mut reader.bytes);
                 }
-                MODULE_DATA => self.skip_module()?,
-                IDLE_TIME => self.skip_lengths(1)?,
-                FREQUENCY => self.skip(1)?,
-                SERVER_FACT => self.skip_strings(2)?,
-                DATABASE_SIZE => self.skip_lengths(2)?,
+                MODULE_DATA => reader.skip_module()?,
+                IDLE_TIME => reader.skip_lengths(1)?,
+                FREQUENCY => reader.skip(1)?,
+                SERVER_FACT => reader.skip_strings(2)?,
+                DATABASE_SIZE => reader.skip_lengths(2)?,
                 kind => return self.key(kind, expiry).map(Some),
             }
         }
@@ -118,16 +111,25 @@ impl<R: Read> Snapshot<R> {
     }
 
     fn key(&mut self, kind: u8, expiry: u64) -> io::Result<Record> {
-        let name = self.string()?;
-        self.bytes = vec![kind];
-        self.skip_value(kind).map_err(|error| {
+        let name = self.reader.string()?;
+        self.reader.bytes = vec![kind];
+        self.reader.skip_value(kind).map_err(|error| {
             io::Error::new(error.kind(), format!("could not read key `{}`: {error}", String::from_utf8_lossy(&name)))
         })?;
 
-        let payload = seal(std::mem::take(&mut self.bytes), self.version);
+        let payload = seal(std::mem::take(&mut self.reader.bytes), self.version);
         Ok(Record::Key { name, expiry, payload })
     }
+}
 
+/// Reads the parts of values.
+struct ValueReader<R> {
+    input: R,
+    /// The bytes that have been read of the present record or value.
+    bytes: Vec<u8>,
+}
+
+impl<R: Read> ValueReader<R> {
     fn skip_value(&mut self, kind: u8) -> io::Result<()> {
         match kind {
             // A string, or a small collection that is packed into a string.
@@ -142,7 +144,9 @@ impl<R: Read> Snapshot<R> {
             // A list whose parts each have a format.
             18 => self.repeat(|part| part.skip_lengths(1).and_then(|()| part.skip_strings(1))),
             15 | 19 | 21 => self.skip_stream(kind),
-            // A large and a small hash with fields that expire. Both begin with the first expiry.
+            // A hash of Valkey with fields that expire.
+            22 => self.repeat(|field| field.skip_strings(2).and_then(|()| field.skip(NUMBER_BYTES))),
+            // A large and a small hash of Redis with fields that expire. Both begin with the first expiry.
             24 => {
                 self.skip(NUMBER_BYTES)?;
                 self.repeat(|field| field.skip_lengths(1).and_then(|()| field.skip_strings(2)))
@@ -211,7 +215,7 @@ impl<R: Read> Snapshot<R> {
             (StringHead::Number(_), &[a]) => Ok(i8::from_le_bytes([a]).to_string().into_bytes()),
             (StringHead::Number(_), &[a, b]) => Ok(i16::from_le_bytes([a, b]).to_string().into_bytes()),
             (StringHead::Number(_), &[a, b, c, d]) => Ok(i32::from_le_bytes([a, b, c, d]).to_string().into_bytes()),
-            _ => decompress(body).ok_or_else(|| invalid("a damaged name")),
+            _ => decompress(body).ok_or_else(|| invalid("a damaged string")),
         }
     }
 
@@ -274,21 +278,16 @@ impl<R: Read> Snapshot<R> {
     }
 }
 
-/// Adds the version and the checksum that a server expects after a value.
-fn seal(mut value: Vec<u8>, version: u16) -> Vec<u8> {
-    value.extend(version.to_le_bytes());
-    let checksum =
-        value.iter().fold(0_u64, |sum, byte| CRC_TABLE[usize::from(sum.to_le_bytes()[0] ^ byte)] ^ (sum >> 8));
-    value.extend(checksum.to_le_bytes());
-    value
-}
-
 /// Unpacks LZF, which alternates between literal bytes and repetitions of earlier output.
 fn decompress(packed: &[u8]) -> Option<Vec<u8>> {
     let mut packed = packed.iter().copied();
     let mut output: Vec<u8> = Vec::new();
 
     while let Some(control) = packed.next().map(usize::from) {
+        if output.len() as u64 > VALUE_MAX_BYTES {
+            return None;
+        }
+
         let mut length = control >> 5;
         if length == 0 {
             output.extend(packed.by_ref().take(control + 1));
@@ -307,5 +306,5 @@ fn decompress(packed: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot has {what}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the data has {what}"))
 }

@@ -6,15 +6,21 @@
 //! ```
 //! Transfers use the administrator's account, because applications may not list keys on a shared server, nor use
 //! `RESTORE`. An export leaves out the prefix of the application's keys, so it can be imported with any other prefix,
-//! or none.
+//! or none. An import fits each value to its server, which may be older than the exporting one, or another engine.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};
 
 use common::size::ByteSize;
 use flate2::bufread::MultiGzDecoder;
 
 use super::functions;
-use super::wire::{RespClient, VALUE_MAX_BYTES, copy_bulk, read_bulk, read_length, write_bulk, write_command};
+use super::rdb::convert::{ConvertedValue, FIELD_EXPIRY_FORMATS, convert, oldest_format};
+use super::rdb::trailer::{copy_with_format, seal};
+use super::wire::{
+    RespClient, VALUE_MAX_BYTES, copy_bulk, read_bulk, read_content, read_length, write_bulk, write_command,
+};
+use crate::services::ServiceError;
 
 /// Values that are requested at once: the server keeps them in memory until they are read.
 const VALUE_BATCH: usize = 16;
@@ -28,6 +34,8 @@ const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const SNAPSHOT_MAGICS: [&[u8]; 2] = [b"REDIS0", b"VALKEY"];
 /// The command that creates a key in one step; exports contain no other command that writes keys.
 const RESTORE_COMMAND: &[u8] = b"RESTORE";
+/// The words of that command up to its value: its name, the key, the expiry and the value.
+const RESTORE_WORDS: u64 = 4;
 /// Other commands in servers' append-only files whose next word is the key.
 const WRITE_COMMANDS: [&[u8]; 13] = [
     b"SET",
@@ -133,7 +141,8 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufR
     };
     check_header(input.fill_buf()?)?;
 
-    let mut import = Import { client, prefix, key: None, pending_reply_count: 0, functions: None };
+    let mut import =
+        Import { client, prefix, key: None, pending_reply_count: 0, functions: None, formats: BTreeMap::new() };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
             // If the server has closed the connection, its answer says why.
@@ -168,6 +177,8 @@ struct Import<'a> {
     /// The number of commands whose replies have not been read yet.
     pending_reply_count: usize,
     functions: Option<Vec<u8>>,
+    /// The formats that have been tried, and whether the server accepts them.
+    formats: BTreeMap<u16, bool>,
 }
 
 impl Import<'_> {
@@ -205,20 +216,105 @@ impl Import<'_> {
                 self.client.send(&[b"UNLINK", &key])?;
                 self.pending_reply_count += 1;
             }
-            first_words.push(key.clone());
-            self.key = Some(key);
+            self.key = Some(key.clone());
+            if name == RESTORE_COMMAND && count >= RESTORE_WORDS {
+                return self.restore(&key, count, input);
+            }
+            first_words.push(key);
         }
 
         let writer = self.client.writer();
         write!(writer, "*{count}\r\n")?;
         first_words.iter().try_for_each(|word| write_bulk(writer, word))?;
-        let words_read = u64::try_from(first_words.len()).unwrap_or(u64::MAX);
-        for _ in words_read..count {
+        self.finish_command(count.saturating_sub(first_words.len() as u64), input)
+    }
+
+    /// Passes on the rest of a `RESTORE` with this many words. Only a value that must be converted is held in memory.
+    fn restore(&mut self, key: &[u8], count: u64, input: &mut impl BufRead) -> io::Result<()> {
+        let expiry = read_bulk(input, NAME_MAX_BYTES)?;
+        let length = read_length(input, b'$')?.unwrap_or_default();
+        let format = input.fill_buf()?.first().copied().and_then(oldest_format);
+        let converted = match format {
+            Some(format) if !self.accepts(format)? => Some(self.convert_value(key, length, input)?),
+            Some(_) | None => None,
+        };
+
+        let writer = self.client.writer();
+        write!(writer, "*{count}\r\n")?;
+        [RESTORE_COMMAND, key, expiry.as_slice()].iter().try_for_each(|word| write_bulk(writer, word))?;
+        if let Some(converted) = &converted {
+            write_bulk(writer, &converted.payload)?;
+        } else {
+            write!(writer, "${length}\r\n")?;
+            // A value of an unknown kind keeps its format.
+            copy_with_format(input, length, format.unwrap_or(u16::MAX), writer)?;
+        }
+        self.finish_command(count - RESTORE_WORDS, input)?;
+
+        for (field, expiry) in converted.into_iter().flat_map(|converted| converted.expiries) {
+            let expiry = expiry.to_string();
+            self.client.send(&[b"HPEXPIREAT", key, expiry.as_bytes(), b"FIELDS", b"1", &field])?;
+            self.expect_reply()?;
+        }
+        Ok(())
+    }
+
+    /// Reads a value of a kind that the server lacks, and converts it.
+    fn convert_value(&mut self, key: &[u8], length: u64, input: &mut impl BufRead) -> io::Result<ConvertedValue> {
+        let name = String::from_utf8_lossy(key.strip_prefix(self.prefix.as_bytes()).unwrap_or(key));
+        let refusal = |reason: &str| {
+            io::Error::new(io::ErrorKind::InvalidInput, format!("key `{name}` cannot be imported: {reason}"))
+        };
+
+        let payload = read_content(input, length, VALUE_MAX_BYTES)?;
+        let converted = convert(&payload).map_err(|error| refusal(&error.to_string()))?;
+        // Without their expiry, fields such as sessions and locks would last forever.
+        if !converted.expiries.is_empty() && !self.has_field_expiry()? {
+            return Err(refusal("it has fields that expire, which needs Redis 7.4, Valkey 9 or a later version"));
+        }
+        Ok(converted)
+    }
+
+    fn has_field_expiry(&mut self) -> io::Result<bool> {
+        let [of_redis, of_valkey] = FIELD_EXPIRY_FORMATS;
+        Ok(self.accepts(of_redis)? || self.accepts(of_valkey)?)
+    }
+
+    /// True if the server accepts values of a format. It is offered an empty string that has already expired, which it
+    /// checks, but does not store.
+    fn accepts(&mut self, format: u16) -> io::Result<bool> {
+        if let Some(is_accepted) = self.formats.get(&format) {
+            return Ok(*is_accepted);
+        }
+
+        self.drain_replies()?;
+        let key = format!("{}paasmaker+format", self.prefix);
+        let payload = seal(vec![0, 0], format);
+        let reply = self.client.execute(&[RESTORE_COMMAND, key.as_bytes(), b"1", &payload, b"ABSTTL"]);
+        let is_accepted = match reply.map_err(ServiceError::from) {
+            Ok(()) => true,
+            // Other replies, such as `OOM` and `LOADING`, say nothing about the format.
+            Err(ServiceError::RedisReply(reply)) if reply.starts_with("ERR") => false,
+            Err(error) => return Err(error.into()),
+        };
+
+        self.formats.insert(format, is_accepted);
+        Ok(is_accepted)
+    }
+
+    /// Passes on this many last words of a command.
+    fn finish_command(&mut self, count: u64, input: &mut impl BufRead) -> io::Result<()> {
+        let writer = self.client.writer();
+        for _ in 0..count {
             let length = read_length(input, b'$')?.unwrap_or_default();
             write!(writer, "${length}\r\n")?;
             copy_bulk(input, length, writer)?;
         }
+        self.expect_reply()
+    }
 
+    /// Counts a command that was sent, and reads the replies of a full batch.
+    fn expect_reply(&mut self) -> io::Result<()> {
         self.pending_reply_count += 1;
         if self.pending_reply_count >= COMMAND_BATCH {
             self.drain_replies()?;

@@ -220,9 +220,13 @@ pub(super) fn write_bulk(out: &mut impl Write, value: &[u8]) -> io::Result<()> {
 
 /// Copies the bytes of a string with a known length, including the end of the line.
 pub(super) fn copy_bulk(from: &mut impl BufRead, length: u64, to: &mut impl Write) -> io::Result<()> {
-    let total = length.saturating_add(2);
-    let copied = io::copy(&mut from.take(total), to)?;
-    if copied == total { Ok(()) } else { Err(protocol_error()) }
+    copy_exact(from, length.saturating_add(2), to)
+}
+
+/// Copies exactly this many bytes.
+pub(super) fn copy_exact(from: &mut impl BufRead, length: u64, to: &mut impl Write) -> io::Result<()> {
+    let copied = io::copy(&mut from.take(length), to)?;
+    if copied == length { Ok(()) } else { Err(protocol_error()) }
 }
 
 /// Reads a short string.
@@ -232,9 +236,9 @@ pub(super) fn read_bulk(from: &mut impl BufRead, limit: u64) -> io::Result<Vec<u
 }
 
 /// Reads a string whose length has been read.
-fn read_content(from: &mut impl BufRead, length: u64, limit: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read_content(from: &mut impl BufRead, length: u64, limit: u64) -> io::Result<Vec<u8>> {
     if length > limit {
-        let reason = format!("it has a name of {length} bytes, but at most {limit} are allowed");
+        let reason = format!("it has a string of {length} bytes, but at most {limit} are allowed");
         return Err(io::Error::other(reason));
     }
 

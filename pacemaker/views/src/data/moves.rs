@@ -4,6 +4,7 @@ pub mod draining;
 
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::instance::InstanceState;
+use common::manifest::service::VALKEY_PREFIX;
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
 use pacemaker_core::instances::desired::has_no_process;
@@ -39,15 +40,18 @@ pub fn check_version(
         return Ok(());
     };
     let offered = node.node.description.runtimes.get(plugin).map_or(&[][..], Vec::as_slice);
+    // A node that would start Valkey also offers its bare numbers, which must not count as versions of Redis.
+    let valkey = offered.iter().find(|programs| programs.starts_with(VALKEY_PREFIX));
+    let offered = valkey.map_or(offered, std::slice::from_ref);
     if offered.iter().any(|programs| kind.reads(programs, version)) {
         return Ok(());
     }
 
-    let title = kind.title;
     let reason = format!(
-        "the data needs {title} {version}, but {} has {title} {}: install the same version there",
+        "the data needs {}, but {} has {}: install the same version there",
+        kind.describe_version(version),
         state.describe_node(node.node.id),
-        offered.join(", "),
+        kind.describe_version(&offered.join(", ")),
     );
     Err(RejectionCode::NotOffered.with(reason))
 }
