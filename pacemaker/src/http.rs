@@ -6,6 +6,7 @@ mod account;
 mod application_names;
 mod applications;
 mod authentication;
+mod backup_tables;
 mod backups;
 mod buckets;
 mod certificates;

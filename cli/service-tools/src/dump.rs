@@ -13,6 +13,7 @@ pub(super) mod postgres;
 mod rights;
 mod script;
 mod statement;
+pub(super) mod tables;
 
 use std::io::{self, Read, Write};
 

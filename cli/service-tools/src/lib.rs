@@ -103,6 +103,12 @@ pub(crate) struct DataSelector {
     /// The numbers of kept data that goes along with the live data.
     #[arg(long, value_name = "NUMBER")]
     also: Vec<u64>,
+    /// Export only this table.
+    #[arg(long = "table", value_name = "NAME")]
+    tables: Vec<String>,
+    /// Take the tables from the backup on standard input.
+    #[arg(long, requires = "tables")]
+    from_input: bool,
     /// Leave out the rows in a test.
     #[arg(long)]
     schema: bool,
@@ -129,6 +135,10 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
         return directory::transfer::run(task, &directories()?, selector);
     }
 
+    if task == ClientTask::Export && !selector.tables.is_empty() {
+        return export_tables(find(task, service.as_ref())?, selector);
+    }
+
     match (find(task, service.as_ref())?, selector.database.clone()) {
         (Service::Database(database), None) => match selector.with {
             Some(order) => database.staging_copy(order).run(task),
@@ -144,6 +154,25 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
             Err(failed("the service is a bucket: use an S3 client with the key in the application's variables"))
         }
     }
+}
+
+fn export_tables(service: Service, selector: &DataSelector) -> Result<(), ToolError> {
+    let database = match service {
+        Service::Database(database) if database.supports(ClientTask::Export) => database,
+        Service::Database(_) | Service::Directory(_) | Service::Bucket => {
+            return Err(failed("`--table` is for PostgreSQL and MySQL only"));
+        }
+    };
+    if selector.from_input {
+        return database::export::tables::from_backup(&database, &selector.tables);
+    }
+
+    let database = match (selector.database.clone(), selector.with) {
+        (Some(name), _) => database.with_name(name),
+        (None, Some(order)) => database.staging_copy(order),
+        (None, None) => database,
+    };
+    database::export::tables::from_database(&database, &selector.tables)
 }
 
 fn failed(reason: impl Into<String>) -> ToolError {

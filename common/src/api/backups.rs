@@ -35,6 +35,23 @@ pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = End
 .without_idempotency_key()
 .role(UserRole::Developer);
 
+/// The query of [`EXPORT_TABLES`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TablesQuery {
+    /// The names of the tables, one in each line.
+    #[serde(default)]
+    pub tables: String,
+}
+
+/// Export some tables from a backup of a PostgreSQL or MySQL database.
+pub const EXPORT_TABLES: Endpoint<(ApplicationId, ServiceName, u64), TablesQuery, (), Octets> = Endpoint::get(
+    "/v1/applications/{application}/services/{service}/backups/{number}/tables",
+    "export the tables",
+    "Export some tables from a backup of a PostgreSQL or MySQL database, as the frames of a one-off command",
+)
+.long_running()
+.role(UserRole::Developer);
+
 /// Back up all services of an application.
 pub const BACK_UP_SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<SetAccepted>> = Endpoint::post(
     "/v1/applications/{application}/backup-sets",

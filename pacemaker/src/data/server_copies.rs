@@ -105,7 +105,12 @@ impl ServerCopies<'_> {
     }
 
     /// Starts a listed copy of a service, and prepares its shell. None if the copy is inside the live server.
-    pub(crate) async fn open_copy(&self, service: &ServiceReference, number: u64) -> io::Result<Option<CopyClient>> {
+    pub(crate) async fn open_copy(
+        &self,
+        service: &ServiceReference,
+        number: u64,
+        arguments: Vec<String>,
+    ) -> io::Result<Option<CopyClient>> {
         let ServiceReference { application, service: name } = service;
         let copy = SideDatabase::Loaded(number);
         let host = self.runner.context.read(|state| {
@@ -126,7 +131,7 @@ impl ServerCopies<'_> {
         host::spawn(server.finish());
 
         let instance = self.runner.one_offs.prepare_for_copies(host, CopyAccess::Sockets).map_err(not_started)?;
-        let arguments = arguments_of(&CopyTask::Client { target, arguments: vec!["shell".to_owned()] })?;
+        let arguments = arguments_of(&CopyTask::Client { target, arguments })?;
         Ok(Some(CopyClient { instance, arguments }))
     }
 

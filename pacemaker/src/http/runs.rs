@@ -86,7 +86,7 @@ async fn run(
         run_request.instance = Some(instance);
         run_request.command = MONGODB_SHELL.map(str::to_owned).to_vec();
     }
-    // The shell of a copy runs next to it, because a copy has no port.
+    // The client of a copy runs next to it, because a copy has no port.
     let copy = if run_request.read_only.is_none() { open_copy(&api, application, &run_request).await? } else { None };
     let is_delegated = copy.is_some();
     if let Some(CopyClient { instance, arguments }) = copy {
@@ -246,18 +246,23 @@ fn shell_instance(
     Ok(server_instance.transpose()?)
 }
 
-/// Starts a copy of a managed PostgreSQL, if a request opens its shell.
+/// Starts a copy of a managed PostgreSQL, if a request opens its shell or exports its tables.
 async fn open_copy(api: &Api, application: ApplicationId, run_request: &RunRequest) -> ApiResult<Option<CopyClient>> {
     let words: Vec<&str> = run_request.command.iter().map(String::as_str).collect();
-    let [_, "service", "client", "shell", name, "--with", number] = words.as_slice() else {
+    let [_, "service", "client", task @ ("shell" | "export"), name, "--with", number, tables @ ..] = words.as_slice()
+    else {
         return Ok(None);
     };
+    if !tables.iter().all(|option| option.starts_with("--table=")) {
+        return Ok(None);
+    }
     let (Ok(service), Ok(number)) = (ServiceName::parse(name), number.parse()) else {
         return Ok(None);
     };
 
-    let opened =
-        Box::pin(api.backups().server_copies().open_copy(&ServiceReference { application, service }, number)).await;
+    let arguments = std::iter::once(task).chain(tables).map(ToString::to_string).collect();
+    let service = ServiceReference { application, service };
+    let opened = Box::pin(api.backups().server_copies().open_copy(&service, number, arguments)).await;
     opened.map_err(|error| Failure::conflict("run_failed", "Could not start the copy.", format!("{error}.")))
 }
 

@@ -43,7 +43,7 @@ use crate::http::endpoint::{Call, Route, raw_route, typed_route};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{IdempotencyKey, Path, Query};
 use crate::http::written_files::propose_checked;
-use crate::services::{self, ImportTarget, Transfer};
+use crate::services::{self, Content, ImportTarget, Transfer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -155,8 +155,17 @@ fn may_use(api: &Api, caller: &Caller, origin: &Origin) -> ApiResult<()> {
 async fn download(
     Extracted(api): Extracted<Arc<Api>>,
     caller: Caller,
-    Path((application, service, number)): Path<(ApplicationId, ServiceName, u64)>,
+    Path(names): Path<(ApplicationId, ServiceName, u64)>,
 ) -> ApiResult<Response> {
+    Ok(Body::from_stream(open_backup(&api, &caller, names).await?).into_response())
+}
+
+/// Records who reads a backup, and returns its bytes.
+pub(super) async fn open_backup(
+    api: &Api,
+    caller: &Caller,
+    (application, service, number): (ApplicationId, ServiceName, u64),
+) -> ApiResult<Content> {
     let backup = api.read(|state| {
         copies::backups_of(state, application, &service)?.kept.iter().find(|backup| backup.number == number).cloned()
     });
@@ -166,10 +175,8 @@ async fn download(
     })?;
 
     let access = RecordTransfer { application, service: service.clone(), is_import: false };
-    record_access(&api, &caller, access).await?;
-    let content =
-        data::read(&api.context, &api.packages, &backup).await.map_err(|error| copy_failed(&service, &error))?;
-    Ok(Body::from_stream(content).into_response())
+    record_access(api, caller, access).await?;
+    data::read(&api.context, &api.packages, &backup).await.map_err(|error| copy_failed(&service, &error))
 }
 
 async fn delete_backup(api: Arc<Api>, call: Call<(ApplicationId, ServiceName, u64)>) -> ApiResult<()> {

@@ -205,10 +205,18 @@ pub(crate) async fn run_attached(
 
     let raw_mode = has_terminal.then(RawMode::enable).flatten();
     forward_input(sender, has_terminal);
-    let end = show(output, connection, &action).await;
+    let result = show_to_end(output, connection, action).await;
     drop(raw_mode);
+    result
+}
 
-    match end? {
+/// Prints the output in the frames of a command, and fails if the command does.
+pub(crate) async fn show_to_end(
+    output: impl futures_util::Stream<Item = Result<Bytes, pacemaker_client::Error>>,
+    connection: &Connection,
+    action: String,
+) -> CommandResult {
+    match show(output, connection, &action).await? {
         RunEnd { code: Some(0), message: None } => Ok(()),
         RunEnd { code: Some(exit_code), message: None } => Err(CommandError::silent_exit(exit_code)),
         RunEnd { message, .. } => {

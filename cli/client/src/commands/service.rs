@@ -25,6 +25,7 @@ mod set;
 mod sets;
 mod standby;
 pub(crate) mod store;
+mod tables;
 mod takeover;
 mod transfer;
 mod tunnel;
@@ -72,8 +73,8 @@ pub(crate) enum ServiceVerb {
     EndSession(end_session::EndSessionArguments),
     /// Forward a port on this machine to a database, until Ctrl-C.
     Tunnel(tunnel::TunnelArguments),
-    /// Write a service's data to standard output, for `pm service import`.
-    Export(ServiceTarget),
+    /// Write a service's data, or some of its tables, to standard output, for `pm service import`.
+    Export(tables::ExportArguments),
     /// Import data from standard input into a service.
     ///
     /// For a database, this is SQL or the output of pg_dump, also compressed by gzip; for Redis, an export of another
@@ -171,20 +172,27 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Shell(access) if access.read_only => {
             read_only::run_client(connection, &access.target, ClientTask::Shell).await
         }
-        ServiceVerb::Shell(access) => copy::open_shell(connection, &access.target).await,
+        ServiceVerb::Shell(access) => {
+            copy::run_on_service_or_copy(connection, &access.target, ClientTask::Shell, &[]).await
+        }
         ServiceVerb::EndSession(arguments) => end_session::run(connection, arguments).await,
         ServiceVerb::Tunnel(arguments) => tunnel::run(connection, arguments).await,
         ServiceVerb::Connect(access) if access.read_only => {
             read_only::run_client(connection, &access.target, ClientTask::Connect).await
         }
         ServiceVerb::Connect(access) => run_client(connection, &access.target, ClientTask::Connect).await,
-        ServiceVerb::Export(target) => {
+        ServiceVerb::Export(arguments) => {
+            let target = &arguments.target;
             if io::stdout().is_terminal() {
                 let reason = "the data would fill the terminal: redirect it to a file with `>`";
                 let action = format!("export a service of `{}`", target.application);
                 return Err(CommandError::usage(action, reason));
             }
-            transfer::export(connection, target).await
+            if arguments.tables.is_empty() {
+                transfer::export(connection, target).await
+            } else {
+                tables::export(connection, arguments).await
+            }
         }
         ServiceVerb::Import(arguments) => {
             let target = &arguments.target;

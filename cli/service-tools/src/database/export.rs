@@ -2,6 +2,7 @@
 
 mod mysql;
 mod postgres;
+pub(crate) mod tables;
 
 use std::io::{self, BufWriter, Write};
 use std::process::{Command, Stdio};
@@ -48,7 +49,7 @@ impl Export {
 
 /// Writes a dump to standard output.
 pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
-    for warning in write(database, DumpKind::Export, io::stdout().lock())? {
+    for warning in write(database, DumpKind::Export, None, io::stdout().lock())? {
         print_notice(&warning.message);
     }
     Ok(())
@@ -57,19 +58,28 @@ pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
 /// Writes a compressed dump to standard output.
 pub(crate) fn back_up(database: &Database) -> Result<(), ToolError> {
     let mut encoder = GzEncoder::new(io::stdout().lock(), Compression::fast());
-    let warnings = write(database, DumpKind::Backup, &mut encoder)?;
+    let warnings = write(database, DumpKind::Backup, None, &mut encoder)?;
     encoder.finish().and_then(|mut output| output.flush()).map_err(|error| write_error(&error))?;
 
     report::print(BackupReport { consistency: None, warnings })
 }
 
-/// Writes a dump, and returns how it differs from the database.
-fn write(database: &Database, kind: DumpKind, output: impl Write) -> Result<Vec<BackupWarning>, ToolError> {
+/// Writes a dump, and returns how it differs from the database. With `tables`, it has the rows of these tables only.
+fn write(
+    database: &Database,
+    kind: DumpKind,
+    tables: Option<&[String]>,
+    output: impl Write,
+) -> Result<Vec<BackupWarning>, ToolError> {
     let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
     let warnings = if database.protocol == "mysql" {
-        mysql::write(database, kind, &mut output)?
+        mysql::write(database, kind, tables, &mut output)?
     } else {
-        postgres::prepare(database, kind)?.write(database, &mut output)?;
+        let mut export = postgres::prepare(database, kind)?;
+        if let Some(tables) = tables {
+            export.program.args(postgres::options_for_tables(database, tables)?);
+        }
+        export.write(database, &mut output)?;
         Vec::new()
     };
 

@@ -87,6 +87,19 @@ async fn try_to_abandon_copy(dev: &DevProcess) -> Result<()> {
     Ok(())
 }
 
+/// Imports the table of backup 1, and then that of the copy `check`.
+async fn one_table_comes_back(dev: &DevProcess, kind: &ServiceKind) -> Result<()> {
+    for (source, word) in [("--backup=1", "first"), ("check", "repaired")] {
+        piped(dev, &["service", "export", "shop", source, "--table", "notes"], None, "notes.sql").await?;
+        piped(dev, &["service", "import", "shop", "--no-backup"], Some("notes.sql"), "said").await?;
+        assert_eq!(kind.read_value(dev, "shop db").await?, word);
+    }
+
+    let unknown = piped(dev, &["service", "export", "shop", "--backup=1", "--table", "a&b"], None, "none.sql").await;
+    assert!(format!("{unknown:?}").contains("there is no table `a&b`"), "{unknown:?}");
+    kind.set(dev, "shop db", "live").await
+}
+
 async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<()> {
     let shop = application("shop", kind.plugin, "true")?;
     deploy(dev, &shop).await?;
@@ -104,6 +117,9 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     assert_eq!(kind.read_value(dev, "shop check").await?, "first");
     kind.set(dev, "shop check", "repaired").await?;
     assert_eq!(kind.read_value(dev, "shop db").await?, "live");
+    if kind.plugin != DIRECTORY.plugin {
+        one_table_comes_back(dev, kind).await?;
+    }
     pm(dev, "service restore shop --swap --yes").await?;
     assert_eq!(kind.read_value(dev, "shop db").await?, "repaired");
 

@@ -201,6 +201,28 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn one_postgres_table_comes_back_without_the_rest() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    psql(&server, SHOP, POSTGRES).await?;
+    let databases = Databases::new("pgsql", &server);
+    let before = databases.export(&[]).await?;
+    let backup = databases.client(&["backup"], b"").await?;
+    let tables = ["export", "--table=orders", "--table=app.events"];
+    let of_backup = databases.client(&[&tables[..], &["--from-input"][..]].concat(), &backup).await?;
+    let of_database = databases.client(&tables, b"").await?;
+
+    for dump in [of_backup, of_database] {
+        let accident = "INSERT INTO orders (net) VALUES (2); DROP TABLE events; INSERT INTO words VALUES ('new', 3);";
+        psql(&server, SHOP, accident).await?;
+        databases.client(&["import"], &dump).await?;
+
+        assert_eq!(psql(&server, SHOP, "DELETE FROM words RETURNING word").await?, "new\n");
+        ensure!(databases.export(&[]).await? == before, "the database differs");
+    }
+    Ok(())
+}
+
 /// F12
 #[tokio::test]
 async fn postgres_data_without_triggers_is_imported_and_then_checked() -> Result<()> {
@@ -342,5 +364,20 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
     mysql("admin", &account).await?;
     mysql("app", &format!("USE shop;\n{MYSQL}")).await?;
 
-    Databases::new("mysql", &server).round_trip().await
+    let databases = Databases::new("mysql", &server);
+    databases.round_trip().await?;
+
+    // One table comes back without the rest.
+    let backup = databases.client(&["backup"], b"").await?;
+    let of_backup = databases.client(&["export", "--table=prices", "--from-input"], &backup).await?;
+    let of_database = databases.client(&["export", "--table=prices"], b"").await?;
+    mysql("app", "DELETE FROM shop.notes").await?;
+    for dump in [of_backup, of_database] {
+        mysql("app", "DROP TABLE shop.prices").await?;
+        databases.client(&["import"], &dump).await?;
+
+        let rows = mysql("app", "SELECT price, (SELECT COUNT(*) FROM shop.notes) AS notes FROM shop.prices").await?;
+        assert_eq!(String::from_utf8(rows)?, "price\tnotes\n2\t0\n");
+    }
+    Ok(())
 }

@@ -125,6 +125,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", services::RESTORE.path, User(Developer)),
     ("get", services::DOWNLOAD.path, User(Developer)),
     ("delete", services::DELETE_BACKUP.path, User(Developer)),
+    ("get", backups::EXPORT_TABLES.path, User(Developer)),
     ("post", backups::TEMPORARY.path, User(Developer)),
     ("post", backups::UPLOAD.path, User(Developer)),
     ("post", backups::BACK_UP_SET.path, User(Developer)),

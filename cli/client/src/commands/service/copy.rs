@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::orders::ApplicationService;
 use super::replace::{DataSource, describe_source};
-use super::{ClientTask, ServiceTarget, run_client, run_client_with};
+use super::{ClientTask, ServiceTarget, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::application_argument;
@@ -57,20 +57,26 @@ pub(super) async fn find(
     Err(CommandError::failed(action, reason))
 }
 
-/// Opens the shell of a service, or of a copy.
-pub(super) async fn open_shell(connection: &Connection, target: &ServiceTarget) -> CommandResult {
+/// Runs the client of a service, or of the copy that the target names.
+pub(super) async fn run_on_service_or_copy(
+    connection: &Connection,
+    target: &ServiceTarget,
+    task: ClientTask,
+    options: &[&str],
+) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let is_named = |name: &ServiceName| target.service.as_ref() == Some(name);
     let is_service = application.services.iter().any(|service| is_named(&service.name));
     let restored =
         if is_service { None } else { copies(&application).into_iter().find(|restored| is_named(&restored.copy.name)) };
     let Some(RestoredCopy { service, copy, .. }) = restored else {
-        return run_client(connection, target, ClientTask::Shell).await;
+        return run_client_with(connection, target, task, options).await;
     };
 
     let target = ServiceTarget { application: target.application.clone(), service: Some(service.name.clone()) };
-    let options = ["--with", &copy.order.to_string()];
-    run_client_with(connection, &target, ClientTask::Shell, &options).await
+    let order = copy.order.to_string();
+    let options = [&["--with", order.as_str()][..], options].concat();
+    run_client_with(connection, &target, task, &options).await
 }
 
 /// A copy, with the service and the backup that it belongs to.

@@ -51,6 +51,7 @@ const NAMED_MAX: usize = 3;
 pub(super) fn write(
     database: &Database,
     kind: DumpKind,
+    tables: Option<&[String]>,
     output: &mut dyn Write,
 ) -> Result<Vec<BackupWarning>, ToolError> {
     if kind == DumpKind::Backup {
@@ -59,12 +60,16 @@ pub(super) fn write(
 
     let mut session = Session::open(database)?;
     let broken_views: Vec<String> = session.query(BROKEN_VIEWS)?.into_iter().flatten().collect();
-    let layout = Layout::read(&mut session)?;
+    let mut layout = Layout::read(&mut session)?;
+    let mut ignored = broken_views.clone();
+    if let Some(tables) = tables {
+        ignored.extend(layout.keep_only(tables));
+    }
     let literals = Literals::read(&mut session)?;
 
     // Sequences and counters are not part of a snapshot. They are read after it has begun, so they are never behind.
     session.begin_snapshot()?;
-    let definitions = dump_definitions(database, &broken_views)?;
+    let definitions = dump_definitions(database, &ignored)?;
     let definitions = literals.repair(BufReader::new(definitions)).map_err(|error| write_error(&error))?;
     let new_tables = insert_rows(BufReader::new(definitions), &layout, &mut session, output)?;
 
@@ -74,11 +79,11 @@ pub(super) fn write(
 }
 
 /// Lets `mysqldump` write everything but the rows. In a pipe, it would keep a table locked while it waits for us.
-fn dump_definitions(database: &Database, broken_views: &[String]) -> Result<File, ToolError> {
+fn dump_definitions(database: &Database, ignored: &[String]) -> Result<File, ToolError> {
     let words = database.kind.client.export;
     let mut program = database.command(words);
     program.args(WITHOUT_ROWS);
-    program.args(broken_views.iter().map(|view| format!("--ignore-table={}.{view}", database.text("database"))));
+    program.args(ignored.iter().map(|name| format!("--ignore-table={}.{name}", database.text("database"))));
 
     let help = Command::new(words[0]).arg("--help").output().map_err(|error| database.spawn_error(words[0], &error))?;
     if String::from_utf8_lossy(&help.stdout).contains(REPLICATION_OPTION) {

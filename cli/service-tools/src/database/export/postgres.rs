@@ -4,11 +4,19 @@ use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use serde::Deserialize;
 
 use super::{Database, DumpKind, Export};
+use crate::dump::tables::postgres::QualifiedName;
 use crate::error::ToolError;
 use crate::failed;
 
 /// The most objects that an error names.
 const LISTED_MAX: usize = 10;
+
+/// A query for the schema and the name of each table, and of its root: the table itself, unless it is a partition.
+const TABLES_QUERY: &str = "SELECT json_build_array(n.nspname, c.relname, root_schema.nspname, root.relname) \
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+    JOIN pg_class root ON root.oid = coalesce(pg_partition_root(c.oid)::oid, c.oid) \
+    JOIN pg_namespace root_schema ON root_schema.oid = root.relnamespace \
+    WHERE c.relkind = 'r' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'";
 
 /// A row of `postgres.sql`.
 #[derive(Deserialize)]
@@ -63,6 +71,22 @@ pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, Too
     }
 
     Ok(Export { preamble, program })
+}
+
+/// The options that leave out the rows of all other tables. Their definitions stay, because they may refer to these.
+pub(super) fn options_for_tables(database: &Database, tables: &[String]) -> Result<Vec<String>, ToolError> {
+    let mut options = Vec::new();
+    for row in database.query(TABLES_QUERY)?.lines() {
+        let [schema, name, root_schema, root_name]: [String; 4] = serde_json::from_str(row)
+            .map_err(|error| failed(format!("could not read the server's answer: {error}")))?;
+
+        let root = QualifiedName { schema: root_schema, name: root_name };
+        if !tables.iter().any(|wanted| root.is_called(wanted)) {
+            let table = QualifiedName { schema, name };
+            options.push(format!("--exclude-table-data={}", table.to_sql()));
+        }
+    }
+    Ok(options)
 }
 
 fn refuse(mut unreadable: Vec<String>, account: &str) -> ToolError {

@@ -73,6 +73,7 @@ copy_starts_when_it_is_used() {
         equal "$(in_copy "$name" 'SELECT datname FROM pg_database WHERE datname <> current_database() ORDER BY 1')" \
             'postgres template0 template1'
         in_copy "$name" "INSERT INTO orders VALUES ('only in the copy')"
+        equal "$(pm service export postgres "$name" --table orders | grep -c 'only in the copy')" 1
     done
 }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::session::Session;
+use crate::dump::tables::mysql::is_wanted;
+use crate::dump::tables::unquoted;
 use crate::error::ToolError;
 use crate::failed;
 
@@ -117,6 +119,13 @@ impl Layout {
 
         tables.values_mut().for_each(Table::add_period);
         Ok(Self(tables))
+    }
+
+    /// Removes all other tables, and returns their names without quotes.
+    pub(super) fn keep_only(&mut self, wanted: &[String]) -> Vec<String> {
+        let others = self.0.keys().map(|name| unquoted(name)).filter(|name| !is_wanted(name, wanted)).collect();
+        self.0.retain(|name, _| is_wanted(&unquoted(name), wanted));
+        others
     }
 
     pub(super) fn table(&self, name: &str) -> Option<&Table> {
