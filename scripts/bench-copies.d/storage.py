@@ -14,9 +14,20 @@ ACCESS_KEY = "bench"
 SECRET_KEY = "the-key-of-a-benchmark"
 
 
+def wait_for_uploads(filer_port: int) -> None:
+    """A new SeaweedFS holds its second upload for about 15 seconds, which is too long for `pm cluster bucket`."""
+    for name in ["first", "second"]:
+        status, text = exchange(filer_port, f"PUT /buckets/{BUCKET}/{name}", name.encode(), {})
+        if status != 201:
+            raise BenchmarkError(f"could not write to the bucket: {status} {text}")
+
+
 @contextmanager
-def serve_bucket(directory: Path, port: int) -> Iterator[None]:
-    """Runs SeaweedFS on four ports from `port`. The tests' S3 server is so slow that it would be most of a recovery."""
+def serve_bucket(directory: Path, port: int) -> Iterator[int]:
+    """Runs SeaweedFS on four ports from `port`, and yields its process ID.
+
+    The tests' S3 server is so slow that it would be most of a recovery.
+    """
     directory.mkdir()
     filer_port = port + 1
     options = [f"-dir={directory}", "-ip=127.0.0.1", "-master.telemetry=false", "-volume.max=100"]
@@ -34,7 +45,8 @@ def serve_bucket(directory: Path, port: int) -> Iterator[None]:
         status, _ = exchange(filer_port, f"POST /buckets/{BUCKET}/", None, {})
         if status != 201:
             raise BenchmarkError(f"could not create a bucket:\n{output.read_text()[-2000:]}")
-        yield
+        wait_for_uploads(filer_port)
+        yield server.pid
     finally:
         server.kill()
         server.wait()
