@@ -108,8 +108,8 @@ class Loads:
         self.database.add_note()
 
         if agent.has_flag("import", "--from"):
-            with self.service.measure("moving in: `import --from`", scope) as step:
-                self.service.run("import", SERVICE, "--from", stdin=f"{self.source.url()}\n")
+            with self.service.measure("moving in: `import --no-backup --from`", scope) as step:
+                self.service.run("import", SERVICE, "--no-backup", "--from", stdin=f"{self.source.url()}\n")
         else:
             with self.service.measure("moving in: `pg_dump -Fc`, and `import`", scope) as step:
                 self.make_dump()
