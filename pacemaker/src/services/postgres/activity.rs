@@ -80,15 +80,23 @@ const SIZE_OF_FILES: &str = "(SELECT coalesce(sum((pg_stat_file(directory || nam
 /// The size of a table when it was last analyzed, without its indexes.
 const ESTIMATED_SIZE: &str = "relpages * current_setting('block_size')::bigint";
 
+/// The rows that a load has read from a table, at most: once for each index and constraint, and a few times to be
+/// counted, backed up or summed up in a view. Only a superuser could reset the counters afterwards.
+const ROWS_READ_BY_LOAD: &str = "greatest(n_live_tup, reltuples::bigint) \
+    * (4 + (SELECT count(*) FROM pg_index WHERE indrelid = relid) \
+        + (SELECT count(*) FROM pg_constraint WHERE conrelid = relid AND contype IN ('c', 'f')) \
+        + (SELECT count(*) FROM pg_constraint WHERE confrelid = relid))";
+
 /// A query for the five largest [`TableUsage`]s. The server's own function would wait for a locked table, so
 /// `locked_size` is the size of such a table. Scans count if they are repeated, are too long to be free, and have read
-/// more rows than the indexes.
+/// more rows than the indexes and than a load.
 fn tables_query(locked_size: &str) -> String {
     format!(
         "SELECT c.relname::text, \
          CASE WHEN relid IN (SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock') THEN {locked_size} \
              ELSE coalesce(pg_total_relation_size(relid), 0) END, greatest(n_live_tup, reltuples::bigint), \
-         CASE WHEN seq_scan >= 5 AND seq_tup_read > greatest(seq_scan * 10000, idx_tup_fetch) THEN seq_scan END \
+         CASE WHEN seq_scan >= 5 AND seq_tup_read > greatest(seq_scan * 10000, idx_tup_fetch) \
+             AND seq_tup_read > {ROWS_READ_BY_LOAD} THEN seq_scan END \
          FROM pg_stat_user_tables JOIN pg_class c ON c.oid = relid ORDER BY 2 DESC LIMIT 5"
     )
 }
