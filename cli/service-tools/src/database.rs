@@ -3,6 +3,7 @@
 pub(crate) mod export;
 pub(crate) mod import;
 mod mysql_options;
+pub(crate) mod source;
 pub(crate) mod test_restore;
 pub(crate) mod tls;
 
@@ -29,12 +30,20 @@ pub(super) struct Database {
     pub(super) is_live: bool,
     /// The file with the password, if the programs do not take it from a variable.
     options: Option<OptionsFile>,
+    /// The further variables of the source of an import. None for a database of the application.
+    source_variables: Option<Vec<(&'static str, String)>>,
 }
 
 impl Database {
     /// The live database with these credentials.
     pub(super) fn new(protocol: &'static str, kind: &'static DatabaseKind, credentials: Map<String, Value>) -> Self {
-        Self { protocol, kind, credentials, is_live: true, options: None }
+        Self { protocol, kind, credentials, is_live: true, options: None, source_variables: None }
+    }
+
+    /// A database of the same kind at another provider, which is read with the programs of this database.
+    fn source(&self, mut credentials: Map<String, Value>, variables: Vec<(&'static str, String)>) -> Self {
+        credentials.insert(PROGRAMS_CREDENTIAL.to_owned(), self.text(PROGRAMS_CREDENTIAL).into());
+        Self { source_variables: Some(variables), ..Self::new(self.protocol, self.kind, credentials) }
     }
 
     /// Stores the password in a file, if the database's programs read it from there.
@@ -142,6 +151,15 @@ impl Database {
         let mut command = Command::new(words[0]);
         command.args(self.options.as_ref().map(OptionsFile::argument));
         command.args(&words[1..]).env("PATH", self.search_path());
+        if let Some(variables) = &self.source_variables {
+            // The application's variables describe its own database.
+            let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+            for name in names.filter(|name| name.starts_with("PG") || name.starts_with("MYSQL_")) {
+                command.env_remove(name);
+            }
+            command.envs(variables.iter().cloned());
+        }
+
         let client = &self.kind.client;
         for (variable, credential) in client.variables {
             command.env(variable, self.text(credential));

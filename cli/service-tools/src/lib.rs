@@ -31,6 +31,9 @@ pub struct ClientArguments {
     task: ClientTask,
     /// The service.
     service: Option<ServiceName>,
+    /// Import the live database whose URL is on standard input.
+    #[arg(long)]
+    from: bool,
     #[command(flatten)]
     beside: DataSelector,
 }
@@ -123,13 +126,18 @@ enum Service {
 /// # Errors
 /// If the application has no such service, or the task fails.
 pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
-    let ClientArguments { task, service, beside: selector } = arguments;
+    let ClientArguments { task, service, from, beside: selector } = arguments;
     let task = *task;
     if task.is_on_all_directories() {
         return directory::transfer::run(task, &directories()?, selector);
     }
 
     match (find(task, service.as_ref())?, selector.database.clone()) {
+        (Service::Database(target), None) if *from && task == ClientTask::Import => database::source::import(&target),
+        (Service::Database(target), Some(name)) if *from && task == ClientTask::Import => {
+            database::source::import(&target.with_name(name))
+        }
+        _ if *from => Err(failed("`--from` is only for an import into a PostgreSQL or a MySQL")),
         (Service::Database(database), None) => match selector.with {
             Some(order) => database.staging_copy(order).run(task),
             None => database.run(task),

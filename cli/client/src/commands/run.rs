@@ -1,6 +1,6 @@
 //! `pm run` and `pm app exec`: run a command in an application, with the user's terminal.
 
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::os::fd::AsFd as _;
 use std::pin::pin;
 
@@ -192,6 +192,23 @@ pub(crate) async fn run_attached(
     request: RunRequest,
     action: String,
 ) -> CommandResult {
+    run_with_input(connection, application, AttachedRun { request, input: Box::new(io::stdin()) }, action).await
+}
+
+/// A command, and the input that it reads.
+pub(crate) struct AttachedRun {
+    pub(crate) request: RunRequest,
+    pub(crate) input: Box<dyn Read + Send>,
+}
+
+/// Runs a command with the output of this process, and returns its outcome.
+pub(crate) async fn run_with_input(
+    connection: &Connection,
+    application: ApplicationId,
+    run: AttachedRun,
+    action: String,
+) -> CommandResult {
+    let AttachedRun { request, input } = run;
     let has_terminal = request.terminal.is_some();
     let request = serde_json::to_vec(&request).map_err(|error| CommandError::failed(&action, error.to_string()))?;
 
@@ -204,7 +221,7 @@ pub(crate) async fn run_attached(
         connection.client.stream(&RUN, application, Some(frames.boxed())).await.map_err(connection.failed(&action))?;
 
     let raw_mode = has_terminal.then(RawMode::enable).flatten();
-    forward_input(sender, has_terminal);
+    forward_input(input, sender, has_terminal);
     let end = show(output, connection, &action).await;
     drop(raw_mode);
 
@@ -219,12 +236,11 @@ pub(crate) async fn run_attached(
 }
 
 /// Sends the user's input, and the terminal's size whenever that changes.
-fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
+fn forward_input(mut input: Box<dyn Read + Send>, sender: mpsc::Sender<Bytes>, has_terminal: bool) {
     let input_sender = sender.clone();
     // This is not a blocking task of the runtime, because the runtime would wait for a key press when it shuts down.
     std::thread::spawn(move || {
         let mut buffer = vec![0; CHUNK_BYTES];
-        let mut input = io::stdin();
         loop {
             let chunk = match input.read(&mut buffer) {
                 Ok(0) | Err(_) => frame(FrameKind::InputEnd, &[]),

@@ -74,7 +74,7 @@ pub(crate) enum ServiceVerb {
     Tunnel(tunnel::TunnelArguments),
     /// Write a service's data to standard output, for `pm service import`.
     Export(ServiceTarget),
-    /// Import data from standard input into a service.
+    /// Import data into a service, from standard input or from a live database.
     ///
     /// For a database, this is SQL or the output of pg_dump, also compressed by gzip; for Redis, an export of another
     /// one; for a directory, a tar.gz. A backup is made first, and kept for a week.
@@ -186,18 +186,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
             }
             transfer::export(connection, target).await
         }
-        ServiceVerb::Import(arguments) => {
-            let target = &arguments.target;
-            if io::stdin().is_terminal() {
-                let reason = "the data is read from standard input: redirect a file to it with `<`";
-                let action = format!("import into a service of `{}`", target.application);
-                return Err(CommandError::usage(action, reason));
-            }
-            if !arguments.no_backup {
-                transfer::back_up_first(connection, target).await?;
-            }
-            transfer::import(connection, target).await
-        }
+        ServiceVerb::Import(arguments) => transfer::run_import(connection, arguments).await,
         ServiceVerb::Backup(arguments) => backup::run(connection, arguments).await,
         ServiceVerb::Restore(arguments) if arguments.empty => empty::run(connection, arguments).await,
         ServiceVerb::Restore(arguments) => restore::run(connection, arguments).await,
@@ -236,7 +225,6 @@ async fn run_client_with(
     let application = connection.application(name).await?;
     let verb = match task {
         ClientTask::Export => "export",
-        ClientTask::Import => "import into",
         ClientTask::Connect => "connect to",
         _ => "open the shell of",
     };

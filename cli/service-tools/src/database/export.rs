@@ -10,6 +10,7 @@ use common::api::backups::{BackupReport, BackupWarning};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+pub(super) use self::mysql::reader::MysqlReader;
 use super::{Database, print_notice, wait};
 use crate::error::ToolError;
 use crate::{failed, report};
@@ -52,6 +53,12 @@ pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
         print_notice(&warning.message);
     }
     Ok(())
+}
+
+/// The `pg_dump` of an export, and the SQL that must precede its output. Fails unless the account can read all rows.
+pub(super) fn prepare_postgres(database: &Database) -> Result<(String, Command), ToolError> {
+    let Export { preamble, program } = postgres::prepare(database, DumpKind::Export)?;
+    Ok((preamble, program))
 }
 
 /// Writes a compressed dump to standard output.

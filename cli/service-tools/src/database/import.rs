@@ -1,13 +1,17 @@
 //! Imports a dump by letting the database's own client execute it. With PostgreSQL, an import is one transaction, but
 //! a restore into an empty database has many.
 
+mod parallel;
 mod report;
 
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Cursor, Read, Write};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
 use common::api::backups::TestDepth;
+use serde_json::Value;
 
 use self::report::RestoreReport;
 use super::{Database, print_notice};
@@ -37,6 +41,8 @@ const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout
 const WARNING_PREFIXES: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
 /// The beginning of the line about a value that is too long, or is not a member of its `ENUM`.
 const CUT_VALUE_WARNING: &str = "Warning (Code 1265)";
+/// The most tables that one statement analyzes. It is a program's argument, which is limited to 128 KiB.
+const ANALYZED_TABLES_MAX: usize = 200;
 
 /// Adds the data from standard input to the database.
 pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
@@ -59,13 +65,11 @@ pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) ->
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
         DumpFile::Sql(sql) => sql,
-        DumpFile::Archive(archive) => Box::new(unpack(database, archive)?),
+        DumpFile::Archive(archive) => Box::new(unpack(database, database.command(UNPACK_COMMAND), archive)?),
     };
 
     if protocol == "mysql" {
-        let mut rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
-        let client = Client { database, program: database.command(database.kind.client.import), preamble, purpose };
-        client.run(&mut rules, sql, io::stdout())?;
+        load_mysql(database, preamble, purpose, sql)?;
         return Ok(RestoreReport::default());
     }
 
@@ -77,8 +81,44 @@ pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) ->
         return restore_rows_first(client, RowsFirst::new(rules, purpose), sql);
     }
 
-    psql(database, &[&format!("BEGIN; {preamble}")], purpose).run(&mut rules, sql, io::stdout())?;
+    psql(database, &[&format!("BEGIN; {preamble}")], purpose).execute(&mut rules, sql)?;
     Ok(RestoreReport::default())
+}
+
+/// Imports a dump of MySQL.
+pub(super) fn import_mysql(database: &Database, sql: impl Read) -> Result<(), ToolError> {
+    load_mysql(database, "", LoadPurpose::Import, sql)
+}
+
+/// Imports a directory that `pg_dump` has written, after `preamble`, if its tables get these numbers of rows.
+pub(super) fn import_directory(
+    database: &Database,
+    directory: &Path,
+    preamble: String,
+    row_counts: &Value,
+) -> Result<(), ToolError> {
+    let mut rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, Author::PgDump);
+    rules.expect_rows(&row_counts.to_string());
+
+    let mut pg_restore = database.command(UNPACK_COMMAND);
+    pg_restore.arg(directory);
+    let sql = Cursor::new(preamble).chain(unpack(database, pg_restore, io::empty())?);
+    psql(database, &["BEGIN"], LoadPurpose::Import).execute(&mut rules, sql)
+}
+
+fn load_mysql(database: &Database, preamble: &str, purpose: LoadPurpose, sql: impl Read) -> Result<(), ToolError> {
+    let mut rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
+    let client = Client { database, program: database.command(database.kind.client.import), preamble, purpose };
+    client.execute(&mut rules, sql)?;
+
+    // Tables that are about to go live need statistics. The server would gather them only some time after the load.
+    if !database.is_live && !matches!(purpose, LoadPurpose::Test(_)) {
+        let tables = database.query(database.kind.client.tables)?;
+        for chunk in tables.lines().collect::<Vec<_>>().chunks(ANALYZED_TABLES_MAX) {
+            database.query(&format!("ANALYZE TABLE {}", chunk.join(", ")))?;
+        }
+    }
+    Ok(())
 }
 
 /// `psql`, with the commands that precede the dump. As arguments, they do not change its line numbers.
@@ -93,7 +133,14 @@ fn psql<'a>(database: &'a Database, commands: &[&str], purpose: LoadPurpose) -> 
 
 /// Loads a dump into an empty PostgreSQL database. If it is incomplete, this fails, and prints a report for the leader.
 fn restore_rows_first(client: Client<'_>, mut rules: RowsFirst, sql: impl Read) -> Result<RestoreReport, ToolError> {
-    let output = client.run(&mut rules, sql, Vec::new())?;
+    let database = client.database;
+    let (sender, results) = mpsc::channel();
+    let collect = move |line: &[u8]| sender.send(line.to_vec()).map_err(io::Error::other);
+    client.run(&mut rules, sql, collect, |rules, session| {
+        if rules.has_open_stages() { parallel::run_stages(database, session, &results) } else { Ok(()) }
+    })?;
+
+    let output: Vec<u8> = results.iter().flatten().collect();
     let report: RestoreReport = serde_json::from_slice(&output)
         .map_err(|error| failed(format!("could not read the server's report: {error}")))?;
 
@@ -119,29 +166,38 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// Executes a dump, and returns `results` with the results of its queries written to it.
-    fn run<W>(mut self, rules: &mut impl Rules, sql: impl Read, mut results: W) -> Result<W, ToolError>
-    where
-        W: Write + Send + 'static,
-    {
+    /// Executes a dump, and prints the results of its queries.
+    fn execute(self, rules: &mut impl Rules, sql: impl Read) -> Result<(), ToolError> {
+        self.run(rules, sql, |line| io::stdout().write_all(line), |_, _| Ok(()))
+    }
+
+    /// Executes a dump. `take_result` gets each line that its queries print, and `after_dump` may send more statements
+    /// before the last ones.
+    fn run<R: Rules>(
+        mut self,
+        rules: &mut R,
+        sql: impl Read,
+        take_result: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
+        after_dump: impl FnOnce(&R, &mut dyn Write) -> Result<(), CopyError>,
+    ) -> Result<(), ToolError> {
         self.program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.database.spawn(&mut self.program)?;
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(input), Some(output), Some(errors)) = pipes else {
             return Err(failed("the client has no input or output"));
         };
-        let output = thread::spawn(move || Ok((forward_output(BufReader::new(output), &mut results)?, results)));
+        let output = thread::spawn(move || forward_output(BufReader::new(output), take_result));
         let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
 
         let mut input = BufWriter::new(input);
-        let copied = self.copy(sql, rules, &mut input);
+        let copied = self.copy(sql, rules, &mut input, after_dump);
         if let Err(CopyError::Refused(_)) = copied {
             // At the end of its input, the client would execute an incomplete last statement.
             child.kill().map_err(|error| io_error(&error))?;
         }
         drop(input);
         let status = child.wait().map_err(|error| io_error(&error))?;
-        let (ValueWarnings { bad_string: warning, cut_value }, results) = join_thread(output)?;
+        let ValueWarnings { bad_string: warning, cut_value } = join_thread(output)?;
         let failure = join_thread(errors)?;
 
         if let Err(CopyError::Refused(reason)) = copied {
@@ -153,7 +209,7 @@ impl Client<'_> {
             for notice in rules.notices().into_iter().chain(cut_value) {
                 print_notice(&notice);
             }
-            return Ok(results);
+            return Ok(());
         }
 
         let reason = warning.unwrap_or_else(|| failure.to_string());
@@ -164,13 +220,20 @@ impl Client<'_> {
         }))
     }
 
-    fn copy(&self, sql: impl Read, rules: &mut impl Rules, input: &mut impl Write) -> Result<(), CopyError> {
+    fn copy<R: Rules>(
+        &self,
+        sql: impl Read,
+        rules: &mut R,
+        input: &mut impl Write,
+        after_dump: impl FnOnce(&R, &mut dyn Write) -> Result<(), CopyError>,
+    ) -> Result<(), CopyError> {
         input.write_all(self.preamble.as_bytes())?;
         if self.purpose == LoadPurpose::Test(TestDepth::Schema) {
-            dump::copy(sql, &mut SchemaOnly(rules), input)?;
+            dump::copy(sql, &mut SchemaOnly(&mut *rules), input)?;
         } else {
             dump::copy(sql, rules, input)?;
         }
+        after_dump(&*rules, &mut *input)?;
         input.write_all(&rules.last_statements())?;
         Ok(input.flush()?)
     }
@@ -183,8 +246,11 @@ struct ValueWarnings {
     cut_value: Option<String>,
 }
 
-/// Copies the results of queries to `output`, without warnings.
-fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result<ValueWarnings> {
+/// Passes on the results of queries, without warnings.
+fn forward_output(
+    mut from: impl BufRead,
+    mut take_result: impl FnMut(&[u8]) -> io::Result<()>,
+) -> io::Result<ValueWarnings> {
     let mut line = Vec::new();
     let mut cut_value = None;
 
@@ -198,12 +264,11 @@ fn forward_output(mut from: impl BufRead, output: &mut impl Write) -> io::Result
             cut_value = Some(text.trim_end().to_owned());
         }
         if !is_warning {
-            output.write_all(&line)?;
+            take_result(&line)?;
         }
         line.clear();
     }
 
-    output.flush()?;
     Ok(ValueWarnings { bad_string: None, cut_value })
 }
 
@@ -220,8 +285,11 @@ fn io_error(error: &io::Error) -> ToolError {
 }
 
 /// Starts `pg_restore`, which converts the archive to a stream of SQL.
-fn unpack(database: &Database, mut archive: impl Read + Send + 'static) -> Result<UnpackedArchive, ToolError> {
-    let mut program = database.command(UNPACK_COMMAND);
+fn unpack(
+    database: &Database,
+    mut program: Command,
+    mut archive: impl Read + Send + 'static,
+) -> Result<UnpackedArchive, ToolError> {
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut program = database.spawn(&mut program)?;
     let pipes = (program.stdin.take(), program.stdout.take(), program.stderr.take());

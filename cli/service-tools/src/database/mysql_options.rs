@@ -20,6 +20,33 @@ const VERIFICATION_OPTIONS: [&str; 3] = ["ssl-v", "ssl-ca", "ssl-fp"];
 /// MySQL's programs do not know this option, and skip its group.
 const WITHOUT_VERIFICATION: &str = "[client-mariadb]\nssl-verify-server-cert=0\n";
 
+/// The use of TLS that a URL asks for, as in MySQL's option `--ssl-mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TlsMode {
+    Disabled,
+    Preferred,
+    Required,
+    VerifyAuthority,
+    VerifyIdentity,
+}
+
+impl TlsMode {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let modes = [Self::Disabled, Self::Preferred, Self::Required, Self::VerifyAuthority, Self::VerifyIdentity];
+        modes.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text))
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Disabled => "DISABLED",
+            Self::Preferred => "PREFERRED",
+            Self::Required => "REQUIRED",
+            Self::VerifyAuthority => "VERIFY_CA",
+            Self::VerifyIdentity => "VERIFY_IDENTITY",
+        }
+    }
+}
+
 /// A file in memory, which the programs inherit. It has no name, so nothing is left if the process is killed.
 pub(super) struct OptionsFile(File);
 
@@ -30,8 +57,7 @@ impl OptionsFile {
         // The programs ignore a file that everyone may write.
         file.set_permissions(Permissions::from_mode(0o600))?;
 
-        let password = password.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        writeln!(file, "[client]\npassword=\"{password}\"")?;
+        writeln!(file, "[client]\npassword={}", quoted(password))?;
         if node_options.is_some_and(|options| !mentions_verification(options)) {
             file.write_all(WITHOUT_VERIFICATION.as_bytes())?;
         }
@@ -44,10 +70,33 @@ impl OptionsFile {
         Ok(self)
     }
 
+    /// Sets the use of TLS, whatever the node's options say. MariaDB's programs have no modes, and always verify the
+    /// server's name together with its authority.
+    pub(super) fn with_mode(mut self, mode: TlsMode, authority: Option<&str>, search_path: &str) -> io::Result<Self> {
+        let version = Command::new(PROGRAMS[0]).arg("--version").env("PATH", search_path).output()?.stdout;
+        let verifies = matches!(mode, TlsMode::VerifyAuthority | TlsMode::VerifyIdentity);
+
+        writeln!(self.0, "[client]")?;
+        if verifies && let Some(authority) = authority {
+            writeln!(self.0, "ssl-ca={}", quoted(authority))?;
+        }
+        if String::from_utf8_lossy(&version).contains("MariaDB") {
+            let encrypts = u8::from(mode != TlsMode::Disabled);
+            writeln!(self.0, "ssl-verify-server-cert={}\nssl={encrypts}", u8::from(verifies))?;
+        } else {
+            writeln!(self.0, "ssl-mode={}", mode.name())?;
+        }
+        Ok(self)
+    }
+
     /// The argument that names the file. It must be a program's first argument.
     pub(super) fn argument(&self) -> String {
         format!("--defaults-extra-file=/proc/self/fd/{}", self.0.as_raw_fd())
     }
+}
+
+fn quoted(value: &str) -> String {
+    format!("\"{}\"", value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n"))
 }
 
 /// The options that the programs take from the node's settings; none if an installed program does not list them.

@@ -47,7 +47,7 @@ pub(crate) fn print_contents(counts: &[(u64, &str)]) -> Result<(), ToolError> {
     print_line(&describe_contents(counts))
 }
 
-fn describe_contents(counts: &[(u64, &str)]) -> String {
+pub(super) fn describe_contents(counts: &[(u64, &str)]) -> String {
     let parts = counts.iter().map(|(count, noun)| {
         let plural = if *count == 1 { "" } else { "s" };
         format!("{count} {noun}{plural}")

@@ -22,15 +22,19 @@ pub(super) fn require_for_postgres(database: &Database, command: &mut Command) {
 
 /// Asks the server whether a session is encrypted. MariaDB's programs can require TLS only if they also verify the
 /// certificate.
+pub(super) fn is_mysql_encrypted(database: &Database) -> Result<bool, ToolError> {
+    let status = database.query("SHOW SESSION STATUS LIKE 'Ssl_cipher'")?;
+    Ok(status.split_whitespace().nth(1).is_some())
+}
+
+/// Fails if a task would use a MySQL without the TLS that its offer requires.
 pub(crate) fn check_mysql(database: &Database, task: ClientTask) -> Result<(), ToolError> {
     let logs_in = !matches!(task, ClientTask::Url | ClientTask::Connect);
     if database.protocol != "mysql" || !logs_in || !is_required(database) {
         return Ok(());
     }
 
-    let status = database.query("SHOW SESSION STATUS LIKE 'Ssl_cipher'")?;
-    let cipher = status.split_whitespace().nth(1);
-    if cipher.is_none() {
+    if !is_mysql_encrypted(database)? {
         return Err(failed("could not connect with TLS, which the server's offer requires")
             .next("enable TLS on the server, or add the offer again with --tls-optional and deploy the application"));
     }

@@ -1,11 +1,12 @@
 //! The changes that an import makes to a dump of PostgreSQL. Statements about accounts, the other server and
 //! transactions are left out, and new objects replace existing ones with the same name.
 //!
-//! An import is one transaction. [`restore`] loads the output of `pg_dump` in many, and keeps the privileges and settings
-//! of a backup. All statements run as the application.
+//! An import is one transaction, which [`staging`] keeps out of the way of readers. [`restore`] loads the output of
+//! `pg_dump` in many, and keeps the privileges and settings of a backup. All statements run as the application.
 
 mod cleaning;
 pub(crate) mod restore;
+mod staging;
 mod triggers;
 
 use std::collections::HashSet;
@@ -13,6 +14,7 @@ use std::collections::HashSet;
 use common::manifest::service::POSTGRES_BACKUP_START;
 
 use self::cleaning::Cleaning;
+use self::staging::{StagedStatement, Staging};
 use self::triggers::Triggers;
 use super::extensions::Extensions;
 use super::lexer::Dialect;
@@ -21,7 +23,8 @@ use super::statement::{Statement, StatementEnd};
 use super::{BEGIN, Decision, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may
-/// create, and for the tables of extensions that it may not write to.
+/// create, for the tables of extensions that it may not write to, for the functions, and for whether to stage
+/// relations. A range type cannot be replaced while live tables use it, and subscribers lack the staged tables.
 pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
     SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
     SELECT 'extension ' || name || ' ' || coalesce(extnamespace::regnamespace::text, '') \
@@ -29,7 +32,14 @@ pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
     WHERE extname IS NOT NULL OR NOT superuser OR to_jsonb(v) ->> 'trusted' = 'true' UNION ALL \
     SELECT 'table ' || format('%I.%I', nspname, relname) FROM pg_depend \
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
-    WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT')";
+    WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT') UNION ALL \
+    SELECT DISTINCT CASE WHEN objid IS NULL THEN 'function ' ELSE 'provided ' END || proname FROM pg_proc p \
+    LEFT JOIN pg_depend ON classid = 'pg_proc'::regclass AND objid = p.oid AND deptype = 'e' \
+    WHERE p.oid >= 16384 AND NOT pg_is_other_temp_schema(pronamespace) UNION ALL \
+    SELECT 'staging' WHERE has_database_privilege(current_database(), 'CREATE') \
+    AND EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't' AND pg_has_role(relowner, 'USAGE')) \
+    AND NOT EXISTS (SELECT FROM pg_type WHERE typtype = 'r' AND oid >= 16384 AND pg_has_role(typowner, 'USAGE')) \
+    AND NOT EXISTS (SELECT FROM pg_publication)";
 /// Overrides the settings of the application's role that would interrupt a dump, or change its values. Another session
 /// may have left a transaction with a lock open.
 pub(crate) const PREPARE_SESSION: &str = "SET statement_timeout = 0; \
@@ -38,9 +48,16 @@ pub(crate) const PREPARE_SESSION: &str = "SET statement_timeout = 0; \
     ('idle_in_transaction_session_timeout', '0'), ('idle_session_timeout', '0'), ('lock_timeout', '60s'), \
     ('transaction_timeout', '0'), ('transform_null_equals', 'off')) AS wanted (name, value) USING (name)";
 /// The commands that define the functions of an import.
-pub(crate) const IMPORT_FUNCTIONS: [&str; 2] = [include_str!("postgres/replace.sql"), triggers::FUNCTIONS];
+pub(crate) const IMPORT_FUNCTIONS: [&str; 4] = [
+    staging::FUNCTIONS,
+    include_str!("postgres/replace.sql"),
+    include_str!("postgres/statistics.sql"),
+    triggers::FUNCTIONS,
+];
 /// The line with which `pg_dump` and `pg_restore` begin.
 const HEADER: &str = "-- PostgreSQL database dump";
+/// The line with which they end.
+const FOOTER: &str = "-- PostgreSQL database dump complete";
 /// An export has a statement and an empty comment before that line.
 const HEADER_LINES_MAX: usize = 5;
 /// Statements about privileges, which a backup keeps.
@@ -162,6 +179,9 @@ pub(crate) struct Postgres {
     owner: Option<FormerOwner>,
     cleaning: Cleaning,
     triggers: Triggers,
+    staging: Staging,
+    /// The statement that compares the loaded rows with their source, if that is known.
+    comparison: Vec<u8>,
 }
 
 impl Postgres {
@@ -177,7 +197,15 @@ impl Postgres {
             owner: None,
             cleaning: if author == Author::PgDump { Cleaning::Possible } else { Cleaning::Over },
             triggers: Triggers::default(),
+            staging: if author == Author::PgDump { Staging::new(info) } else { Staging::default() },
+            comparison: Vec::new(),
         }
+    }
+
+    /// Lets the import fail unless its tables get these numbers of rows. `counts` is a JSON object with their names.
+    pub(crate) fn expect_rows(&mut self, counts: &str) {
+        let parts: [&[u8]; 3] = [b"SELECT pg_temp.pm_compare_rows(", &quote(counts.as_bytes()), b"); "];
+        self.comparison = parts.concat();
     }
 
     /// True for the privileges and settings of a backup, which only a restore keeps.
@@ -257,7 +285,7 @@ impl Rules for Postgres {
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         let is_cleaning = self.cleaning.includes(statement, head) && statement.end != StatementEnd::Later;
         if let Some(decision) = self.triggers.decide(statement, head) {
-            return Ok(decision);
+            return Ok(with_staging(self.staging.go_live(), statement, |_| decision));
         }
         if self.is_backup_privilege(statement, head) || self.is_left_out(statement, head)? {
             return Ok(Decision::LeaveOut);
@@ -265,21 +293,31 @@ impl Rules for Postgres {
 
         // Whatever the cleaning cannot drop is replaced later.
         if is_cleaning {
-            return Ok(Decision::Replace(with_handler(statement.text, &format!("{CLEANING_ERRORS} THEN NULL"))));
+            return Ok(self.staging.clean(head, with_handler(statement.text, &format!("{CLEANING_ERRORS} THEN NULL"))));
         }
         if head.starts_with("COPY ") {
             return Ok(self.decide_data(statement));
         }
 
-        let text = self
-            .best_effort(statement, head)
-            .or_else(|| tolerate_existing_schema(statement, head))
-            .or_else(|| replace(statement, head, "SELECT"));
-        Ok(text.map_or(Decision::Keep, Decision::Replace))
+        let staged = self.staging.stage(statement, head);
+        Ok(with_staging(staged, statement, |statement| {
+            let text = self
+                .best_effort(statement, head)
+                .or_else(|| tolerate_existing_schema(statement, head))
+                .or_else(|| replace(statement, head, "SELECT"));
+            text.map_or(Decision::Keep, Decision::Replace)
+        }))
     }
 
     fn decide_data(&mut self, statement: &Statement<'_>) -> Decision {
-        preceded_by(self.triggers.before_rows(), statement)
+        let staged = self.staging.stage_rows(statement);
+        with_staging(staged, statement, |statement| preceded_by(self.triggers.before_rows(), statement))
+    }
+
+    fn observe_comment(&mut self, text: &str) {
+        if text.starts_with(FOOTER) {
+            self.staging.end_dump();
+        }
     }
 
     fn decide_command(&self, line: &str) -> Result<Decision, String> {
@@ -329,7 +367,14 @@ impl Rules for Postgres {
     }
 
     fn last_statements(&self) -> Vec<u8> {
-        b"\nSELECT pg_temp.pm_resume(with_keys => true); SELECT pg_temp.pm_drop_replaced();\nCOMMIT;\n".to_vec()
+        let parts: [&[u8]; 5] = [
+            b"\n",
+            &self.comparison,
+            b"SELECT pg_temp.pm_analyze_changes(); ",
+            self.staging.last_statement(),
+            b"SELECT pg_temp.pm_resume(with_keys => true); SELECT pg_temp.pm_drop_replaced();\nCOMMIT;\n",
+        ];
+        parts.concat()
     }
 
     fn notices(&self) -> Vec<String> {
@@ -355,6 +400,23 @@ fn is_optional(head: &str) -> bool {
 /// Puts statements before another. Usually there are none, and then its rows are not copied once more.
 fn preceded_by(statements: &[u8], statement: &Statement<'_>) -> Decision {
     if statements.is_empty() { Decision::Keep } else { Decision::Replace([statements, statement.text].concat()) }
+}
+
+/// Lets `decide` see a statement with the names of staged relations, and puts the staging's own statements before it.
+fn with_staging(
+    staged: StagedStatement,
+    statement: &Statement<'_>,
+    decide: impl FnOnce(&Statement<'_>) -> Decision,
+) -> Decision {
+    let StagedStatement { before, text } = staged;
+    let statement = Statement { text: text.as_deref().unwrap_or(statement.text), ..*statement };
+
+    match decide(&statement) {
+        decision if before.is_empty() && text.is_none() => decision,
+        Decision::Keep => Decision::Replace([&before[..], statement.text].concat()),
+        Decision::Replace(replacement) => Decision::Replace([before, replacement].concat()),
+        Decision::LeaveOut | Decision::Database(_) => Decision::Replace(before),
+    }
 }
 
 /// True for `ALTER … OWNER TO …`.

@@ -245,7 +245,7 @@ impl<R: Read> Script<R> {
             return Ok(Some(FragmentKind::More));
         }
 
-        let end = rest.iter().position(|byte| *byte == b'\n');
+        let end = memchr::memchr(b'\n', rest);
         self.fragment.end += end.map_or(rest.len(), |end| end + 1);
         self.state = ScriptState::Rows { is_line_start: end.is_some() };
         Ok(None)
@@ -273,7 +273,7 @@ fn last_row_length(text: &[u8]) -> Option<usize> {
 }
 
 pub(super) fn count_lines(text: &[u8]) -> usize {
-    text.iter().filter(|byte| **byte == b'\n').count()
+    memchr::memchr_iter(b'\n', text).count()
 }
 
 /// The context that determines where a statement of PostgreSQL ends: a semicolon in parentheses, or in the body of a

@@ -47,7 +47,7 @@ SELECT format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database())
 pub(super) const COLLATION_VERSIONS: u32 = 15;
 /// Gathers the statistics that `pg_upgrade` does not copy. If this fails for a table, the data is still intact, and
 /// autovacuum tries again.
-pub(super) const ANALYZE_SCRIPT: &str = r"
+const ANALYZE_SCRIPT: &str = r"
 \set ON_ERROR_STOP off
 SELECT format('ANALYZE %s', oid::regclass) FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm', 'p') \gexec
 ";

@@ -1,5 +1,7 @@
 //! Dumps of real servers: what is exported can be imported again, over the same tables and into an empty database.
 
+mod loads;
+
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
@@ -323,24 +325,32 @@ async fn postgres_restore_needs_no_lock_for_each_table() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
+/// Runs a script as this user, and returns its output.
+async fn mysql(server: &Server, user: &str, script: &str) -> Result<Vec<u8>> {
+    let mut mysql = Command::new("mysql");
+    mysql.args(["--no-defaults", "--protocol=tcp", "--host=127.0.0.1", "--user", user]);
+    mysql.arg(format!("--port={}", server.port)).env("MYSQL_PWD", PASSWORD);
+    run_with_input(mysql, script.as_bytes()).await
+}
+
+/// A MariaDB on which `app` may use the empty databases `shop` and `next`.
+async fn mariadb_with_databases() -> Result<Server> {
     let server = servers::mariadb().await?;
-    let mysql = async |user: &str, script: &str| {
-        let mut mysql = Command::new("mysql");
-        mysql.args(["--no-defaults", "--protocol=tcp", "--host=127.0.0.1", "--user", user]);
-        mysql.arg(format!("--port={}", server.port)).env("MYSQL_PWD", PASSWORD);
-        run_with_input(mysql, script.as_bytes()).await
-    };
-    eventually("it lets somebody in", || async { mysql("admin", "").await.ok() }).await?;
+    eventually("it lets somebody in", || async { mysql(&server, "admin", "").await.ok() }).await?;
 
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "SET GLOBAL max_allowed_packet = 1073741824;\nCREATE USER app IDENTIFIED BY '{password}';\n\
          CREATE DATABASE shop;\nCREATE DATABASE next;\nGRANT ALL ON shop.* TO app;\nGRANT ALL ON next.* TO app;\n"
     );
-    mysql("admin", &account).await?;
-    mysql("app", &format!("USE shop;\n{MYSQL}")).await?;
+    mysql(&server, "admin", &account).await?;
+    Ok(server)
+}
+
+#[tokio::test]
+async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
+    let server = mariadb_with_databases().await?;
+    mysql(&server, "app", &format!("USE shop;\n{MYSQL}")).await?;
 
     Databases::new("mysql", &server).round_trip().await
 }

@@ -4,7 +4,7 @@
 //! A dump for a MySQL is loaded next to the live database first (`common::api::imports`). Other SQL, such as a few
 //! statements that a person typed, runs in the live database.
 
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, BufRead as _, Cursor, IsTerminal as _, Read as _};
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -12,9 +12,11 @@ use clap::Args;
 use common::api::applications::{ApplicationView, ServiceView};
 use common::api::backups::BackupReason;
 use common::api::imports;
+use common::api::runs::RunRequest;
 use common::api::services::{EXPORT, IMPORT};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, database, exported_data};
+use common::secret::Secret;
 use common::text::decode_lossy;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -22,11 +24,14 @@ use pacemaker_client::Input;
 use tokio::sync::mpsc;
 
 use super::orders::{make_temporary, warn_about_backup, warn_before_restore};
-use super::{ClientTask, ServiceTarget, run_client, run_client_with};
+use super::{ClientTask, ServiceTarget, request, run_client};
+use crate::commands::login::Secrets;
+use crate::commands::run::{AttachedRun, run_with_input};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::data;
 use crate::terminal::suggestion::application_argument;
+use crate::terminal::value::STANDARD_STREAM;
 
 /// The first bytes of gzip files.
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
@@ -53,14 +58,55 @@ const NEW_DATABASE_LINES: [&str; 4] = ["DROP DATABASE ", "DROP SCHEMA ", "CREATE
 #[derive(Debug, Args)]
 pub(crate) struct ImportArguments {
     #[command(flatten)]
-    pub(super) target: ServiceTarget,
+    target: ServiceTarget,
+    /// Copy a live PostgreSQL or MySQL. Its URL is asked for, or read from standard input.
+    #[arg(long, value_name = "-", num_args = 0..=1, default_missing_value = STANDARD_STREAM)]
+    from: Option<String>,
     /// Do not make a backup first.
     #[arg(long)]
-    pub(super) no_backup: bool,
+    no_backup: bool,
+}
+
+/// The origin of imported data.
+enum ImportSource {
+    StandardInput,
+    /// The URL of a live database.
+    Database(Secret),
+}
+
+/// Runs `pm service import`.
+pub(super) async fn run_import(connection: &Connection, arguments: &ImportArguments) -> CommandResult {
+    let target = &arguments.target;
+    let source = choose_source(arguments.from.as_deref(), &import_action(target))?;
+    if !arguments.no_backup {
+        back_up_first(connection, target).await?;
+    }
+    import(connection, target, source).await
+}
+
+fn import_action(target: &ServiceTarget) -> String {
+    format!("import into a service of `{}`", target.application)
+}
+
+/// Interprets the value of `--from`, and asks for the URL.
+fn choose_source(from: Option<&str>, action: &str) -> CommandResult<ImportSource> {
+    match from {
+        None if io::stdin().is_terminal() => {
+            let reason = "the data is read from standard input: redirect a file to it with `<`";
+            Err(CommandError::usage(action, reason))
+        }
+        None => Ok(ImportSource::StandardInput),
+        Some(STANDARD_STREAM) => Secrets::new(action).ask("URL of the source").map(ImportSource::Database),
+        Some(_) => {
+            let reason = "the URL of a database is a secret, and other users can see arguments: \
+                end the command with `--from`, and paste the URL when asked, or pipe it in";
+            Err(CommandError::usage(action, reason))
+        }
+    }
 }
 
 /// Backs up the service that an import is about to change. Without that backup, the import must not begin.
-pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> CommandResult {
+async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let Some((service, _)) = select_service(&application, target) else {
         return Ok(());
@@ -115,21 +161,26 @@ pub(crate) async fn write_out(
     Ok(())
 }
 
-/// Imports data from standard input into a service.
-pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> CommandResult {
+/// Imports data into a service.
+async fn import(connection: &Connection, target: &ServiceTarget, source: ImportSource) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let report_success = || connection.inform(&format!("Imported into `{}`.", application.name));
 
+    let is_live_source = matches!(source, ImportSource::Database(_));
+    let is_staged = |kind: &str| {
+        database(kind).is_some_and(|kind| kind.stages_imports) && (is_live_source || is_dump(&peek_input()))
+    };
+
     let service = match select_service(&application, target) {
-        Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
-        Some((service, kind)) if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) => {
+        Some((service, kind)) if exported_data(kind) == ExportedData::All && !is_live_source => service,
+        Some((service, kind)) if is_staged(kind) => {
             warn_before_restore(connection, service, None, None);
-            import_staged(connection, target, application.id, service.name.clone()).await?;
+            import_staged(connection, target, (application.id, service.name.clone()), source).await?;
             report_success();
             return Ok(());
         }
         _ => {
-            run_client(connection, target, ClientTask::Import).await?;
+            run_with_input(connection, application.id, client_run(target, source), import_action(target)).await?;
             report_success();
             return Ok(());
         }
@@ -145,12 +196,24 @@ pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> C
     Ok(())
 }
 
+/// The client that imports. A URL is its input, because the arguments of commands are visible on their node.
+fn client_run(target: &ServiceTarget, source: ImportSource) -> AttachedRun {
+    let mut request = RunRequest { keeps_output: false, ..request(target, ClientTask::Import) };
+    match source {
+        ImportSource::StandardInput => AttachedRun { request, input: Box::new(io::stdin()) },
+        ImportSource::Database(url) => {
+            request.command.push("--from".to_owned());
+            AttachedRun { request, input: Box::new(Cursor::new(url.reveal().to_owned())) }
+        }
+    }
+}
+
 /// Loads a dump into a new database, then moves the tables into the live database.
 async fn import_staged(
     connection: &Connection,
     target: &ServiceTarget,
-    application: ApplicationId,
-    service: ServiceName,
+    (application, service): (ApplicationId, ServiceName),
+    source: ImportSource,
 ) -> CommandResult {
     let client = &connection.client;
     let action = format!("import into `{service}` of `{}`", target.application);
@@ -159,8 +222,9 @@ async fn import_staged(
     let names = (application, service.clone());
     let started = client.change(&imports::BEGIN, names, &(), Some(&key)).await.map_err(connection.failed(&action))?;
 
-    let options = ["--database", &started.database];
-    let loaded = run_client_with(connection, target, ClientTask::Import, &options).await;
+    let mut run = client_run(target, source);
+    run.request.command.extend(["--database".to_owned(), started.database]);
+    let loaded = run_with_input(connection, application, run, import_action(target)).await;
     let import = (application, service, started.number);
     let key = idempotency_key()?;
 
@@ -249,6 +313,19 @@ fn select_service<'a>(application: &'a ApplicationView, target: &ServiceTarget) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn url_of_a_source_is_never_an_argument() {
+        let url = "postgres://app:sesame@db.example.com/shop";
+        let target = ServiceTarget { application: "shop".parse().unwrap(), service: None };
+
+        let refusal = choose_source(Some(url), "import").err().unwrap();
+        let mut run = client_run(&target, ImportSource::Database(Secret::new(url.to_owned())));
+
+        assert!(!refusal.reason.contains("sesame"));
+        assert_eq!(run.request.command[1..], ["service", "client", "import", "--from"]);
+        assert_eq!(io::read_to_string(&mut run.input).unwrap(), url);
+    }
 
     #[test]
     fn only_dumps_that_create_their_tables_are_loaded_next_to_the_live_database() {

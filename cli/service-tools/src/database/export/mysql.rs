@@ -8,6 +8,7 @@
 
 mod layout;
 mod literals;
+pub(super) mod reader;
 mod rows;
 mod session;
 
@@ -22,7 +23,7 @@ use self::layout::Layout;
 use self::literals::Literals;
 use self::session::Session;
 use super::{Database, DumpKind, write_error};
-use crate::database::wait;
+use crate::database::{print_notice, wait};
 use crate::error::ToolError;
 use crate::failed;
 
@@ -57,18 +58,26 @@ pub(super) fn write(
         output.write_all(database.query(DEFAULTS_QUERY)?.as_bytes()).map_err(|error| write_error(&error))?;
     }
 
-    let mut session = Session::open(database)?;
+    write_snapshot(database, &mut Session::open(database)?, output)
+}
+
+/// Writes the dump from a new snapshot of this session.
+fn write_snapshot(
+    database: &Database,
+    session: &mut Session,
+    output: &mut dyn Write,
+) -> Result<Vec<BackupWarning>, ToolError> {
     let broken_views: Vec<String> = session.query(BROKEN_VIEWS)?.into_iter().flatten().collect();
-    let layout = Layout::read(&mut session)?;
-    let literals = Literals::read(&mut session)?;
+    let layout = Layout::read(session)?;
+    let literals = Literals::read(session)?;
 
     // Sequences and counters are not part of a snapshot. They are read after it has begun, so they are never behind.
     session.begin_snapshot()?;
     let definitions = dump_definitions(database, &broken_views)?;
     let definitions = literals.repair(BufReader::new(definitions)).map_err(|error| write_error(&error))?;
-    let new_tables = insert_rows(BufReader::new(definitions), &layout, &mut session, output)?;
+    let new_tables = insert_rows(BufReader::new(definitions), &layout, session, output)?;
 
-    let later = Layout::read(&mut session)?;
+    let later = Layout::read(session)?;
     let changed_tables = layout.changed_in(&later).chain(new_tables).collect();
     Ok(warnings(&layout, broken_views, changed_tables))
 }
@@ -79,6 +88,15 @@ fn dump_definitions(database: &Database, broken_views: &[String]) -> Result<File
     let mut program = database.command(words);
     program.args(WITHOUT_ROWS);
     program.args(broken_views.iter().map(|view| format!("--ignore-table={}.{view}", database.text("database"))));
+
+    if database.source_variables.is_some() {
+        // No pacemaker can add the routines of another provider's database.
+        program.arg("--routines");
+        if let Err(error) = database.query("SHOW EVENTS") {
+            print_notice(&format!("left out the events of the source: {}", error.reason));
+            program.arg("--skip-events");
+        }
+    }
 
     let help = Command::new(words[0]).arg("--help").output().map_err(|error| database.spawn_error(words[0], &error))?;
     if String::from_utf8_lossy(&help.stdout).contains(REPLICATION_OPTION) {

@@ -12,28 +12,33 @@ BEGIN
 END $$;
 
 -- For tables, views, sequences and types. If the dump has the same one twice, this is an error: the `age` of the first is 0.
-CREATE FUNCTION pg_temp.pm_replace(name text) RETURNS void LANGUAGE sql AS $$
+CREATE FUNCTION pg_temp.pm_replace(name text, even_if_new boolean DEFAULT false) RETURNS void LANGUAGE sql AS $$
   WITH wanted AS (
     SELECT n.oid AS schema, parts[cardinality(parts)] AS name
     FROM parse_ident(name) AS parts, pg_namespace n
     WHERE n.nspname = CASE cardinality(parts) WHEN 1 THEN current_schema() ELSE parts[1] END
   ), old AS (
     SELECT 'TABLE' AS kind, schema, relname AS name FROM wanted, pg_class c
-    WHERE relnamespace = schema AND relname = wanted.name AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND age(c.xmin) > 0
+    WHERE relnamespace = schema AND relname = wanted.name AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S')
+      AND (even_if_new OR age(c.xmin) > 0)
     UNION ALL
     SELECT 'TYPE', schema, typname FROM wanted, pg_type t LEFT JOIN pg_class c ON c.oid = typrelid
-    WHERE typnamespace = schema AND typname = wanted.name AND coalesce(relkind, 'c') = 'c' AND age(t.xmin) > 0
+    WHERE typnamespace = schema AND typname = wanted.name AND coalesce(relkind, 'c') = 'c'
+      AND (even_if_new OR age(t.xmin) > 0)
   )
   SELECT pg_temp.pm_move(format('ALTER %s %s.%I', kind, schema::regnamespace, name), schema) FROM old
 $$;
 
--- For functions. `CREATE OR REPLACE` replaces them, unless they take or return something that was replaced.
+-- For functions. `CREATE OR REPLACE` replaces them, unless they take or return something that was replaced, or
+-- whose replacement is staged.
 CREATE FUNCTION pg_temp.pm_replace_function(name text) RETURNS void LANGUAGE sql AS $$
   SELECT pg_temp.pm_move('ALTER ROUTINE ' || p.oid::regprocedure, pronamespace)
   FROM parse_ident(name) AS parts, pg_proc p
   WHERE proname = parts[cardinality(parts)] AND EXISTS (
     SELECT FROM pg_depend d JOIN pg_type t ON d.refclassid = 'pg_type'::regclass AND d.refobjid = t.oid
-    WHERE d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND typnamespace::regnamespace::text LIKE 'pm\_replaced\_%'
+    WHERE d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND (typnamespace::regnamespace::text LIKE 'pm\_replaced\_%' OR EXISTS (
+      SELECT FROM pm_staged JOIN pg_type twin ON twin.typnamespace = staging::regnamespace AND twin.typname = t.typname
+      WHERE to_regnamespace(quote_ident(schema)) = t.typnamespace))
   )
 $$;
 

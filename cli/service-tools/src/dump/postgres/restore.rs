@@ -1,19 +1,20 @@
 //! Loads the output of `pg_dump` into an empty database, rows first.
 //!
 //! ```text
-//! definitions ─► checks are dropped ─► rows ─► delayed rows ─► indexes ─► rules ─► privileges ─► the report
+//! definitions ─► checks are dropped ─► rows ─► delayed rows ─► indexes ─► rules ─► statistics ─► privileges
 //! ```
 //! The rules are checks, foreign keys, triggers, policies, the contents of materialized views, and all the rest.
 //!
 //! Each statement has its own transaction, because one transaction can lock only some thousand tables and indexes. The
 //! server runs each as a task (`tasks.sql`), whose failure ends up in the report, and does not stop the others.
-//! `rows.sql` takes care of whatever could refuse a row. Only rows that cannot be read at all end the restore.
+//! `rows.sql` takes care of whatever could refuse a row. Only rows that cannot be read at all end the restore. Other
+//! connections try the tasks of large tables first.
 //!
 //! Whatever follows the dump in its file, such as another dump with the data, is imported into the finished database.
 
 use common::api::backups::TestDepth;
 
-use super::{Postgres, is_one_of, is_optional, preceded_by, quote, tolerate_existing_schema};
+use super::{FOOTER, Postgres, is_one_of, is_optional, preceded_by, quote, tolerate_existing_schema};
 use crate::dump::lexer::Dialect;
 use crate::dump::statement::{Statement, StatementEnd};
 use crate::dump::{Decision, LoadPurpose, Rules};
@@ -28,8 +29,10 @@ const IMMEDIATE_STATEMENTS: [&str; 4] =
     ["SET ", "SELECT PG_CATALOG . LO_CREATE ", "SELECT PG_CATALOG . LOWRITE ", "SELECT PG_CATALOG . LO_UNLINK "];
 const INDEX_STATEMENTS: [&str; 3] = ["CREATE INDEX ", "CREATE UNIQUE INDEX ", "ALTER INDEX "];
 
-/// The line with which `pg_dump` ends.
-const FOOTER: &str = "-- PostgreSQL database dump complete";
+/// The stages whose tasks other connections may try.
+pub(crate) const PARALLEL_STAGES: [&str; 3] = ["indexes", "rules", "statistics"];
+/// Runs the tasks that are left after these stages.
+const LAST_TASKS: &str = "CALL pg_temp.pm_run('privileges', 'privileges');";
 
 /// The part of the file that a restore has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,11 @@ impl RowsFirst {
         Self { import, purpose, phase: RestorePhase::Definitions }
     }
 
+    /// True if the [`PARALLEL_STAGES`] must follow the dump. If more follows in its file, they have run already.
+    pub(crate) const fn has_open_stages(&self) -> bool {
+        !matches!(self.phase, RestorePhase::Importing)
+    }
+
     const fn has_ended(&self) -> bool {
         matches!(self.phase, RestorePhase::Ended | RestorePhase::Importing)
     }
@@ -71,7 +79,8 @@ impl RowsFirst {
             Decision::LeaveOut | Decision::Database(_) => return decision,
         };
         self.phase = RestorePhase::Importing;
-        Decision::Replace([b"CALL pg_temp.pm_after_rows(); BEGIN; ", text].concat())
+        let stages = PARALLEL_STAGES.map(|stage| format!("CALL pg_temp.pm_before_{stage}(); ")).concat();
+        Decision::Replace([format!("{stages}{LAST_TASKS} BEGIN; ").as_bytes(), text].concat())
     }
 
     /// Runs a definition at once, and anything that follows the rows in its stage. `kind` is a `pm_kind`.
@@ -205,7 +214,7 @@ impl Rules for RowsFirst {
     fn last_statements(&self) -> Vec<u8> {
         let finish = match self.phase {
             RestorePhase::Importing => self.import.last_statements(),
-            _ => b"\nCALL pg_temp.pm_after_rows();".to_vec(),
+            _ => format!("\n{LAST_TASKS}").into_bytes(),
         };
         let show_rows = if self.purpose == LoadPurpose::Restore { "" } else { "CALL pg_temp.pm_show_all_rows();" };
         let statements = format!(
@@ -224,6 +233,19 @@ impl Rules for RowsFirst {
     fn notices(&self) -> Vec<String> {
         self.import.notices()
     }
+}
+
+/// The statements that do what must precede a stage, and then print one line with its tasks.
+pub(crate) fn begin_stage(stage: &str) -> String {
+    format!(
+        r"
+        CALL pg_temp.pm_before_{stage}();
+        SET client_encoding = 'UTF8';
+        \pset format unaligned \pset tuples_only on \out
+        SELECT pg_temp.pm_parallel_tasks('{stage}');
+        \out /dev/null
+        "
+    )
 }
 
 /// True if the statement adds a check or a foreign key.

@@ -223,22 +223,36 @@ BEGIN
   END LOOP;
 END $$;
 
--- Runs everything that follows the rows. Delayed rows may need indexes, but must not meet triggers or foreign keys.
-CREATE PROCEDURE pg_temp.pm_after_rows() LANGUAGE plpgsql AS $$
-DECLARE
-  has_late_rows boolean;
+-- The next three procedures each do what must precede a stage. Other connections can work on that stage in between.
+CREATE PROCEDURE pg_temp.pm_before_indexes() LANGUAGE plpgsql AS $$
 BEGIN
   CALL pg_temp.pm_run('rows', 'definitions');
   CALL pg_temp.pm_recompute();
+END $$;
 
-  has_late_rows := EXISTS (SELECT FROM pm_tasks WHERE stage = 'rows' AND outcome IS NULL);
+-- Delayed rows may need indexes, but must not meet triggers or foreign keys.
+CREATE PROCEDURE pg_temp.pm_before_rules() LANGUAGE plpgsql AS $$
+DECLARE
+  has_late_rows boolean := EXISTS (SELECT FROM pm_tasks WHERE stage = 'rows' AND outcome IS NULL);
+BEGIN
   CALL pg_temp.pm_run('indexes', 'rows');
   IF has_late_rows THEN
     CALL pg_temp.pm_recompute();
   END IF;
+END $$;
 
+CREATE PROCEDURE pg_temp.pm_before_statistics() LANGUAGE plpgsql AS $$
+BEGIN
   CALL pg_temp.pm_run('rules', 'rules');
-  CALL pg_temp.pm_run('privileges', 'privileges');
+  INSERT INTO pm_tasks (stage, kind, statement)
+  SELECT 'statistics', 'optional', pg_temp.pm_analyzing(ARRAY(SELECT oid FROM pg_class));
+
+  -- Rows that this session reports after `ANALYZE` would be counted twice. Before version 15, it reports twice a second.
+  IF to_regproc('pg_catalog.pg_stat_force_next_flush') IS NULL THEN
+    PERFORM pg_sleep(0.5);
+  ELSE
+    PERFORM pg_stat_force_next_flush();
+  END IF;
 END $$;
 
 -- Lets a test restore count the rows that policies hide. Even a count may need the search path, for functions in indexes.

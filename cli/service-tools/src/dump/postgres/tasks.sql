@@ -1,7 +1,7 @@
 -- Runs the statements of a restore, each in its own transaction, and remembers those that fail.
 
 -- When a task runs. `restore.rs` says what belongs to each stage.
-CREATE TYPE pg_temp.pm_stage AS ENUM ('definitions', 'rows', 'indexes', 'rules', 'privileges');
+CREATE TYPE pg_temp.pm_stage AS ENUM ('definitions', 'rows', 'indexes', 'rules', 'statistics', 'privileges');
 
 -- What happens if the statement of a task fails:
 --   required     it is missing
@@ -128,6 +128,35 @@ BEGIN
   END LOOP;
   CALL pg_temp.pm_try_all(closed_stage, true, has_progressed);
 END $$;
+
+-- The open tasks of a stage that other connections can try, as JSON for `parallel.rs`. A connection takes longer than the
+-- task of a small table. The checks of parents and children depend on their order.
+CREATE FUNCTION pg_temp.pm_parallel_tasks(wanted pg_temp.pm_stage) RETURNS json LANGUAGE sql AS $$
+  WITH patterns AS (
+    SELECT format('^(?:CREATE (?:UNIQUE )?INDEX %1$s ON|ALTER TABLE(?: ONLY)?|ANALYZE) (%1$s(?:[.]%1$s)?)', name) AS target,
+      format(' FOREIGN KEY .* REFERENCES (%1$s(?:[.]%1$s)?)', name) AS referenced
+    FROM (VALUES ('(?:(?:"[^"]+")+|[[:alnum:]_]+)')) AS parts (name)
+  ), tasks AS (
+    -- The comment keeps a statement out of the application's costly queries.
+    SELECT id, rtrim(statement, ';') || ' /* pg_temp.pm_task */' AS statement, statement LIKE 'CREATE %' AS shares_tables,
+      to_regclass(substring(statement FROM target))::oid AS target, to_regclass(substring(statement FROM referenced))::oid AS referenced
+    FROM pm_tasks, patterns
+    -- A statement is an argument of a program, which is limited to 128 KiB.
+    WHERE stage = wanted AND outcome IS NULL AND (stage <> 'rules' OR kind = 'constraint') AND octet_length(statement) < 100000
+      AND current_setting('server_encoding') <> 'SQL_ASCII'
+  )
+  SELECT json_build_object(
+    'connections_max', current_setting('max_parallel_maintenance_workers')::int,
+    'memory_kib', (SELECT setting::bigint FROM pg_settings WHERE name = 'maintenance_work_mem'),
+    'settings', (SELECT 'SELECT ' || string_agg(format('pg_catalog.set_config(%L, %L, false)', name, current_setting(name)), ', ')
+      FROM pg_settings WHERE source = 'session'),
+    'tasks', ARRAY(
+      SELECT json_build_object('id', id, 'statement', statement, 'shares_tables', shares_tables,
+        'tables', array_remove(ARRAY[target, referenced]::bigint[], NULL))
+      FROM tasks WHERE pg_relation_size(target) >= 1024 * 1024
+        AND (wanted <> 'rules' OR NOT EXISTS (SELECT FROM pg_inherits WHERE target IN (inhrelid, inhparent)))
+      ORDER BY pg_relation_size(target) DESC, id))
+$$;
 
 -- The tasks that have failed, with the worst first, as JSON.
 CREATE FUNCTION pg_temp.pm_report(listed_max int) RETURNS json LANGUAGE sql AS $$

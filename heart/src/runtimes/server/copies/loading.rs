@@ -9,20 +9,21 @@ use host::directory_size;
 
 use super::places::Places;
 use super::{base, read_script, run_script};
-use crate::runtimes::server::conversion::ANALYZE_SCRIPT;
 use crate::runtimes::server::postgres::{check_shut_down, major_of_data, program_for};
 use crate::runtimes::server::run;
 use crate::runtimes::server::side_server::{Clients, SideServer, UNFLUSHED};
 
 /// The most that a load needs next to its data: its log, and the files in which it sorts an index.
 const WORKSPACE_MAX_BYTES: u64 = 1 << 30;
+/// The setting for the most cores that build indexes. A copy has a low priority, so it only gets those that are idle.
+const LOAD_CORES: &str = "max_parallel_maintenance_workers=4";
 
 /// The settings of a server whose files are worthless until the load has ended.
 pub(super) fn load_settings(places: &Places) -> Vec<String> {
     let sorting_memory = format!("maintenance_work_mem={}MB", places.settings.memory.min(1 << 30) >> 20);
     let settings =
         [UNFLUSHED, "full_page_writes=off", "wal_level=minimal", "max_wal_senders=0", "synchronous_commit=off"];
-    settings.into_iter().map(str::to_owned).chain([sorting_memory]).collect()
+    settings.into_iter().chain([LOAD_CORES]).map(str::to_owned).chain([sorting_memory]).collect()
 }
 
 /// Creates an empty server with the version of the live one.
@@ -43,7 +44,7 @@ pub(super) fn create(places: &Places, new: &NewCopy, locale: &[String]) -> io::R
     })
 }
 
-/// Gathers the statistics of a loaded copy, and completes it.
+/// Completes a loaded copy.
 pub(super) fn finish(places: &Places, target: &CopyDatabase) -> io::Result<CopyReport> {
     let script = read_script()?;
     let copy = places.lock(target.copy)?;
@@ -55,8 +56,7 @@ pub(super) fn finish(places: &Places, target: &CopyDatabase) -> io::Result<CopyR
         let server = SideServer::start(&copy.server(&data, Clients::Administrator, load_settings(places)))?;
         server.administer(|access| {
             access.reopen(&target.database)?;
-            run_script(access, &target.database, &script)?;
-            access.script(&target.database, ANALYZE_SCRIPT).map(drop)
+            run_script(access, &target.database, &script)
         })
     })?;
     Ok(CopyReport { bytes: directory_size(&copy.complete(&data)?), contents: None })
