@@ -225,7 +225,15 @@ impl Visitor {
     }
 
     /// Runs `pm` to its end, and reads its result or its error.
-    pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(&self, mut step: Step) -> CommandResult<T> {
+    pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(&self, step: Step) -> CommandResult<T> {
+        Ok(self.ask_pm_with_notes(step).await?.0)
+    }
+
+    /// Like [`Self::ask_pm`], but also returns the notes that a successful command has printed for its user.
+    pub(crate) async fn ask_pm_with_notes<T: DeserializeOwned + Default>(
+        &self,
+        mut step: Step,
+    ) -> CommandResult<(T, Vec<String>)> {
         #[derive(Deserialize)]
         struct PrintedError {
             error: CommandFailure,
@@ -234,7 +242,17 @@ impl Visitor {
         let options_end = step.arguments.iter().position(|word| word == "--");
         step.arguments.insert(options_end.unwrap_or(step.arguments.len()), "--format=json".to_owned());
 
-        let output = collect(self.run_pm(step).await?).await.map_err(|refusal| {
+        let (sender, printed) = std::sync::mpsc::channel();
+        let mut printed_bytes = 0;
+        let frames = self.run_pm(step).await?.inspect_ok(move |(kind, content)| {
+            if matches!(kind, FrameKind::Errors) && printed_bytes < ERRORS_MAX_BYTES {
+                printed_bytes += content.len();
+                // This cannot fail, because the receiver outlives the frames.
+                sender.send(content.clone()).unwrap_or_default();
+            }
+        });
+
+        let output = collect(frames.boxed()).await.map_err(|refusal| {
             let last_line = refusal.0.detail.lines().last().unwrap_or_default();
             serde_json::from_str::<PrintedError>(last_line)
                 .map_or_else(|_| refusal.into(), |printed| Box::new(printed.error))
@@ -242,7 +260,12 @@ impl Visitor {
 
         // Some verbs have no result.
         let result = serde_json::Deserializer::from_slice(&output).into_iter().next().transpose();
-        Ok(result.map_err(|error| Refusal::command_failed(&error.into()))?.unwrap_or_default())
+        let result: Option<T> = result.map_err(|error| Refusal::command_failed(&error.into()))?;
+
+        let printed: Vec<u8> = printed.try_iter().flatten().collect();
+        let printed = String::from_utf8_lossy(&printed);
+        let notes = printed.lines().filter_map(|line| line.strip_prefix("note: ")).map(str::to_owned).collect();
+        Ok((result.unwrap_or_default(), notes))
     }
 
     /// Starts a command in an application. `input` consists of frames.

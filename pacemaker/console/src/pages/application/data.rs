@@ -1,4 +1,4 @@
-//! Replacing the data of a service: with a file, with a dump, or with its data from an earlier time.
+//! Replacing the data of a service: with a file, a dump, a live database, or its data from an earlier time.
 
 use std::sync::Arc;
 
@@ -10,13 +10,14 @@ use axum::routing::post;
 use common::api::NoQuery;
 use common::api::recovery::ARCHIVE;
 use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::database;
 use maud::html;
 use serde::Deserialize;
 
 use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::commands::{Outcome, Step, command_form, read_upload, respond};
+use crate::commands::{Outcome, Step, bytes_of, command_form, read_upload, respond};
 use crate::fields::field;
 use crate::labels::{Tone, state, time};
 use crate::page::{Page, confirmation, page, sentence};
@@ -36,6 +37,10 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
     // Only a managed PostgreSQL has an archive.
     let archive = visitor.get(&ARCHIVE, (id, service.clone()), &NoQuery {}).await;
     let archive = archive.inspect_err(|refusal| refusal.log_if_unexpected("archive")).ok();
+
+    let kind = app.view.services.iter().find(|listed| listed.name == service).and_then(|listed| listed.kind.as_ref());
+    let can_copy_from_url =
+        kind.and_then(|kind| database(kind.as_str())).is_some_and(|kind| !kind.client.import.is_empty());
 
     let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
         let question = format!("Change the data of {service}? What is replaced is kept as a backup for a week.");
@@ -60,6 +65,11 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
                 .input("file")
                 .hint("SQL, the output of pg_dump, or a tar.gz for a directory."),
         ))
+        @if can_copy_from_url {
+            h2 { "Copy a live database" }
+            p .hint { "Tables with the same names are replaced. The source is only read, and its URL is not stored." }
+            (form("copy", "Copy", field("URL of the database", "url").input("password")))
+        }
         h2 { "Restore a file" }
         p .hint { "All data is replaced." }
         (form("restore", "Upload and restore", field("Downloaded backup", "file").input("file")))
@@ -87,6 +97,7 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
 #[serde(tag = "task", rename_all = "snake_case")]
 enum DataForm {
     Import,
+    Copy { url: String },
     Restore,
     Recover { to: String },
 }
@@ -100,15 +111,19 @@ async fn run(
     let app = ApplicationPage::of(&visitor, id).await?;
 
     let step = match form {
-        DataForm::Import => Step::new(&["service", "import"]),
-        DataForm::Restore => Step::new(&["service", "restore", "--yes", "--file=-"]),
+        DataForm::Import => Step::new(&["service", "import"]).with_input(file),
+        DataForm::Copy { url } => Step::new(&["service", "import", "--from=-"]).with_input(bytes_of(url)),
+        DataForm::Restore => Step::new(&["service", "restore", "--yes", "--file=-"]).with_input(file),
         DataForm::Recover { to } => Step::new(&["service", "restore", "--yes", &format!("--to={to}")]),
     };
     let step = step.option("workspace", app.view.workspace.as_str()).operands(&[&app.view.name, service.as_str()]);
 
     let runner = visitor.clone();
     Ok(respond(&visitor, async move {
-        runner.ask_pm::<serde_json::Value>(step.with_input(file)).await?;
-        Ok(Outcome::Show(html! { p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } } }))
+        let (_, notes) = runner.ask_pm_with_notes::<serde_json::Value>(step).await?;
+        Ok(Outcome::Show(html! {
+            @for note in &notes { p .note { (sentence(note)) } }
+            p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } }
+        }))
     }))
 }
