@@ -3,11 +3,7 @@
 //! The leader offers the packs of the last backup to the client, stores the client's new pack like any other backup,
 //! and reads from its trailer which of the offered packs it needs. `reader` finds the files of such a backup, and
 //! `archive` joins them into the tar archive that restores and downloads expect.
-//!
-//! A library for restic's format would keep its own index, locks and garbage collection in the bucket. Here, the
-//! cluster's state knows every object, so a pack is deleted like any other object when no backup needs it, the
-//! pacemakers can store packs too, and `age` stays the only encryption. That library would also need a frozen copy of
-//! the whole directory to read from.
+//! `docs/development/data-internals.md` has the reasons for this design.
 
 mod archive;
 mod reader;
