@@ -241,3 +241,25 @@ fn copy_that_was_installed_in_vain_counts_until_the_next_is_complete() {
 
     assert_eq!(standby.take_over(), standby.list("live"));
 }
+
+#[test]
+fn inode_that_gets_another_name_and_content_during_a_pass_is_not_a_hard_link() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    shell(root, "mkdir first second; echo old >first/a");
+    // The last part is read first.
+    let parts = ["second", "first"].map(|name| Part { directory: root.to_owned(), name: name.into() });
+    let mut tracker = Tracker::new(parts.into(), Index::default());
+
+    tracker
+        .run_pass(&mut |_, bytes| {
+            if bytes == b"old\n" {
+                shell(root, "mv first/a second/b; echo another >second/b");
+            }
+            Ok(())
+        })
+        .unwrap();
+
+    let files = tracker.entries().iter().filter(|entry| entry.is_file());
+    assert_eq!(Vec::from_iter(files.map(|entry| entry.file)), [1, 3]);
+}

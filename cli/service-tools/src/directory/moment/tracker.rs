@@ -296,7 +296,10 @@ impl Tracker {
     fn visit(&mut self, path: &Path, name: PathBuf, metadata: &Metadata, write: BlockWriter<'_>) -> io::Result<Entry> {
         let inode = (metadata.dev(), metadata.ino());
         let stamp = Some((metadata.ctime(), metadata.ctime_nsec(), metadata.len()));
-        let known_stamp = self.index.files.get(&inode).map(|file| file.stamp);
+        // If this pass has seen the inode under another name, that file may be deleted, and this one is new.
+        let has_one_name = metadata.is_file() && metadata.nlink() == 1;
+        let known = self.index.files.get(&inode).filter(|file| !has_one_name || file.pass != self.pass);
+        let known_stamp = known.map(|file| file.stamp);
         if known_stamp.is_none() {
             self.track(inode, &name, metadata.len());
         }

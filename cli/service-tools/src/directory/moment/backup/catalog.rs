@@ -33,7 +33,11 @@ fn entries_of(files: &TrackedFiles) -> impl Iterator<Item = CatalogEntry> {
         names.entry(entry.file).or_insert((entry, 0)).1 += 1;
     }
 
+    // Without a freeze, the names of one file can have different sizes. Its blocks are those of the last name.
+    let sizes = files.tracked.file_sizes();
+
     entries.iter().map(move |entry| {
+        let size = sizes.get(&entry.file).copied().filter(|_| entry.is_file()).unwrap_or_default();
         let first_of_several = names.get(&entry.file).filter(|(_, count)| *count > 1);
         let attributes = entry.attributes.iter();
         CatalogEntry {
@@ -41,8 +45,8 @@ fn entries_of(files: &TrackedFiles) -> impl Iterator<Item = CatalogEntry> {
             mode: entry.mode,
             owner: entry.owner,
             modified: entry.modified,
-            size: if entry.is_file() { entry.size } else { 0 },
-            extents: if entry.is_file() { extents_of(entry, &files.blocks) } else { Vec::new() },
+            size,
+            extents: extents_of(entry.file, size, &files.blocks),
             target: entry.target.as_ref().map(|target| EscapedBytes::new(target.as_bytes())),
             hard_link: first_of_several.map(|(first, _)| path_of(first)),
             attributes: attributes.map(|(name, value)| (EscapedBytes::new(name), EscapedBytes::new(value))).collect(),
@@ -57,11 +61,11 @@ fn path_of(entry: &Entry) -> EscapedBytes {
 }
 
 /// Joins the blocks of a file that follow each other both in the file and in a pack.
-fn extents_of(entry: &Entry, blocks: &StoredBlocks) -> Vec<Extent> {
+fn extents_of(file: usize, size: u64, blocks: &StoredBlocks) -> Vec<Extent> {
     let mut extents: Vec<Extent> = Vec::new();
-    for (&(_, offset), block) in blocks.range((entry.file, 0)..(entry.file, entry.size)) {
+    for (&(_, offset), block) in blocks.range((file, 0)..(file, size)) {
         // Without a freeze, a file can shrink while it is read.
-        if offset + block.size > entry.size {
+        if offset + block.size > size {
             continue;
         }
 
