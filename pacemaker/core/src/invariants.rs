@@ -65,7 +65,7 @@ fn link_violations(state: &State) -> Vec<String> {
         }
     }
 
-    for (number, key) in buckets::needed_objects(state) {
+    for (number, key) in buckets::own_objects(state) {
         let recorded = state.buckets.objects.get(&number);
         if state.follows(ReplayRule::BucketObjects) && !recorded.is_some_and(|keys| keys.contains(key)) {
             violations.push(format!("backup {key} of bucket {number} is not recorded"));

@@ -71,7 +71,7 @@ impl LogCommand for RecordBackup {
         if let Ok(Some((content, location))) = &self.outcome {
             backups::check_stored(change.state, content, location)?;
             buckets::record_object(change.state, location);
-            if !self.claim_earlier_packs(change.state, &wanted) {
+            if !self.has_earlier_packs(change.state, &wanted) {
                 // The order stays, so the backup is made again. Its recorded object is deleted.
                 return Ok(Outcome::Done);
             }
@@ -128,18 +128,15 @@ impl RecordBackup {
         }
     }
 
-    /// Keeps the earlier packs of a new backup. False if the last backup that needed one of them was deleted while the
-    /// new backup was made, because that pack may be gone.
-    fn claim_earlier_packs(&self, state: &mut State, order: &BackupOrder) -> bool {
-        let earlier = self.packs.as_ref().map(|packs| packs.earlier.as_slice()).unwrap_or_default();
+    /// False if the last backup that needed one of the earlier packs was deleted while the new backup was made, because
+    /// that pack may be gone.
+    fn has_earlier_packs(&self, state: &State, order: &BackupOrder) -> bool {
+        // These packs are not recorded. Each may be an unknown backup itself, which must stay and can still be adopted.
         if matches!(order.kind, OrderKind::Adopt(_)) {
-            for pack in earlier {
-                buckets::record_object(state, &pack.place);
-            }
             return true;
         }
 
-        let state = &*state;
+        let earlier = self.packs.as_ref().map(|packs| packs.earlier.as_slice()).unwrap_or_default();
         earlier.iter().all(|pack| {
             plans::stored_backups(state).flat_map(Backup::objects).any(|object| object == (&pack.content, &pack.place))
         })

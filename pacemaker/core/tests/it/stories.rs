@@ -18,6 +18,7 @@ mod deployments;
 mod domains;
 mod exchanges;
 mod exclusive;
+mod file_packs;
 mod file_standby;
 mod files;
 mod final_backups;

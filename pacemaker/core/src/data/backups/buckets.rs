@@ -123,26 +123,32 @@ impl LogCommand for RecordRemovedObjects {
     }
 }
 
-/// The objects that contain backups, each with the number of its bucket.
+/// The objects that backups need, each with the number of its bucket.
 pub fn needed_objects(state: &State) -> BTreeSet<(u32, &str)> {
-    let mut needed: BTreeSet<_> =
-        state.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
-
-    let indexes = nightly::all_backups(state).filter_map(|(.., backups)| backups.archive.index.as_ref());
-    for location in stored_backups(state).flat_map(Backup::objects).map(|(_, place)| place).chain(indexes) {
-        if let BackupLocation::Bucket { number, key } = location {
-            needed.insert((*number, key.as_str()));
-        }
-    }
-
+    let with_earlier_packs = stored_backups(state).flat_map(Backup::objects);
+    let mut needed = own_objects(state);
+    needed.extend(with_earlier_packs.filter_map(|(_, place)| object_at(place)));
     needed
 }
 
-/// The names of all known objects in any bucket.
+/// Like [`needed_objects`], but without the earlier packs that backups refer to.
+pub(crate) fn own_objects(state: &State) -> BTreeSet<(u32, &str)> {
+    let of_cluster = state.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str()));
+    let indexes = nightly::all_backups(state).filter_map(|(.., backups)| backups.archive.index.as_ref());
+    let places = stored_backups(state).map(|backup| &backup.place).chain(indexes);
+    places.filter_map(object_at).chain(of_cluster).collect()
+}
+
+fn object_at(place: &BackupLocation) -> Option<(u32, &str)> {
+    let BackupLocation::Bucket { number, key } = place else { return None };
+    Some((*number, key.as_str()))
+}
+
+/// The names of all known objects in any bucket. An unknown backup stays unknown if an adopted backup needs its pack.
 pub fn known_objects(state: &State) -> BTreeSet<String> {
     let recorded = state.buckets.objects.values().flatten().cloned();
-    let needed = needed_objects(state).into_iter().map(|(_, key)| key.to_owned());
-    recorded.chain(needed).collect()
+    let own = own_objects(state).into_iter().map(|(_, key)| key.to_owned());
+    recorded.chain(own).collect()
 }
 
 /// Records the object that a backup was written to. Returns false if there is none, or if it was already known.

@@ -237,6 +237,7 @@ fn backup_near_the_limit_of_the_pacemakers_is_reported_until_it_shrinks() {
             order,
             outcome: Ok(Some((content, BackupLocation::Pacemakers))),
             restored_size: None,
+            packs: None,
         });
         world.apply(&command).unwrap();
         world.run_for(1_000);

@@ -4,8 +4,8 @@ use common::api::buckets::ENCRYPTED_SUFFIX;
 use pacemaker_core::State;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
-use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::packs::StoredPack;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 /// The folder of a service's new objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +40,11 @@ pub fn reusable_packs(state: &State, due: &DueOrder, folder: Option<&BucketFolde
         _ => folder.is_none() && *place == BackupLocation::Pacemakers,
     };
     let newest = backups.kept.iter().rfind(|backup| backup.packs.is_some() && is_at_destination(&backup.place));
+    let mut packs = newest.map(Backup::all_packs).unwrap_or_default();
+    // The destination may have changed while that backup was made.
+    packs.retain(|pack| is_at_destination(&pack.place));
 
     let has_fault = backups.failed_test().is_some() || state.cluster_backups().fault_count > 0;
     let check = if has_fault { PackCheck::Content } else { PackCheck::Presence };
-    (newest.map(|backup| backup.all_packs()).unwrap_or_default(), check)
+    (packs, check)
 }
