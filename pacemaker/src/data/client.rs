@@ -20,7 +20,7 @@ use pacemaker_views::data::archives::plans::postgres_server;
 use pacemaker_views::data::server_copies::origin_of;
 use pacemaker_views::instances::one_off::ClientPurpose;
 
-use super::gzip::peek_dump;
+use super::gzip::{peek_dump, wrap_uncompressed};
 use super::{Attempt, BackupRunner};
 use crate::nodes::one_off::OneOffError;
 use crate::nodes::task::{ClientRequest, RunningTask, TaskEvent, TaskFailure, append_tail};
@@ -154,7 +154,10 @@ impl BackupRunner {
         args: &[&str],
         backup: &Backup,
     ) -> io::Result<Vec<u8>> {
-        self.feed(attempt, args, self.read(backup).await?).await
+        let bytes = self.read(backup).await?;
+        // A plain archive that breaks off after a file that ends with zeros would look complete to the client.
+        let bytes = if backup.packs.is_some() { wrap_uncompressed(bytes) } else { bytes };
+        self.feed(attempt, args, bytes).await
     }
 
     /// Opens the source of an order, and creates a database for it inside the live server. None if the data of this

@@ -53,6 +53,16 @@ impl SeekableStream {
         let bytes = Handle::current().block_on((self.download)(self.position))?;
         Ok(OpenDownload { position: self.position, bytes: SyncIoBridge::new(StreamReader::new(bytes)) })
     }
+
+    /// Reads from the open download if it fits. A download that fails is closed.
+    fn read_once(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut open = self.take_download()?;
+        let count = open.bytes.read(buffer)?;
+        open.position += count as u64;
+        self.position += count as u64;
+        self.open = Some(open);
+        Ok(count)
+    }
 }
 
 impl Read for SeekableStream {
@@ -61,12 +71,15 @@ impl Read for SeekableStream {
             return Ok(0);
         }
 
-        let mut open = self.take_download()?;
-        let count = open.bytes.read(buffer)?;
-        open.position += count as u64;
-        self.position += count as u64;
-        self.open = Some(open);
-        Ok(count)
+        let was_open = self.open.is_some();
+        match self.read_once(buffer) {
+            // A download waits while other packs are read, and its server may have closed it meanwhile.
+            Err(error) if was_open => {
+                tracing::debug!(%error, "a download of a pack has failed: starting another");
+                self.read_once(buffer)
+            }
+            count => count,
+        }
     }
 }
 
@@ -112,5 +125,19 @@ mod tests {
 
         assert_eq!(bytes.await.unwrap(), [0, 1, 2, 3, 4]);
         assert_eq!(*offsets.lock(), [0, 3_765_003, 4]);
+    }
+
+    #[tokio::test]
+    async fn download_that_breaks_off_is_continued() {
+        let bytes = host::blocking(|| {
+            let mut object = SeekableStream::new(3, |offset| {
+                let byte = Bytes::from(vec![u8::try_from(offset).unwrap()]);
+                async move { Ok(stream::iter([Ok(byte), Err(io::Error::other("closed"))]).boxed()) }.boxed()
+            });
+            let mut bytes = Vec::new();
+            object.read_to_end(&mut bytes).map(|_| bytes)
+        });
+
+        assert_eq!(bytes.await.unwrap(), [0, 1, 2]);
     }
 }

@@ -8,6 +8,7 @@
 mod archive;
 mod reader;
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -87,7 +88,16 @@ impl PackOffer {
         }
 
         let mut stored = runner.store_in(self.destination, due, ObjectContent::Pack, bytes).await?;
-        let trailer = reader::read_stored_trailer(runner, &stored).await?;
+        if let Err(error) = self.complete_record(runner, &mut stored).await {
+            delete_refused(runner, &stored.location).await;
+            return Err(error);
+        }
+        Ok(stored)
+    }
+
+    /// Adds what the trailer of a new pack states. Fails if the pack cannot become a backup.
+    async fn complete_record(&self, runner: &BackupRunner, stored: &mut StoredObject) -> io::Result<()> {
+        let trailer = reader::read_stored_trailer(runner, stored).await?;
         if stored.location == BackupLocation::Pacemakers {
             // The files must fit into one pack, because the next backup may have to store them all again.
             check_size_on_pacemakers(trailer.stored_bytes)?;
@@ -96,8 +106,19 @@ impl PackOffer {
         let offered = |earlier: &EarlierPack| self.packs.iter().find(|pack| pack.id == earlier.id).cloned();
         let earlier = trailer.earlier.iter().map(offered).collect::<Option<_>>();
         let earlier = earlier.ok_or_else(|| io::Error::other("the backup refers to a pack that was not offered"))?;
-        record_trailer(&mut stored, &trailer, earlier);
-        Ok(stored)
+        record_trailer(stored, &trailer, earlier);
+        Ok(())
+    }
+}
+
+/// Deletes a new pack from its bucket, because the state will never know it. The pacemakers do that by themselves.
+async fn delete_refused(runner: &BackupRunner, place: &BackupLocation) {
+    let BackupLocation::Bucket { number, key } = place else { return };
+
+    let keys = BTreeSet::from([key.clone()]);
+    let deletion = async { runner.open(*number)?.delete(&keys).await };
+    if let Err(error) = deletion.await {
+        tracing::warn!(bucket = number, object = key, %error, "could not delete the object of a failed backup");
     }
 }
 

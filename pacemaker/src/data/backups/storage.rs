@@ -8,7 +8,7 @@ use common::assignment::PackageReference;
 use common::digest::Hasher;
 use common::id::{ApplicationId, ServiceName};
 use common::size::ByteSize;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
 use pacemaker_core::data::jobs::DueOrder;
@@ -255,10 +255,14 @@ pub(in crate::data) const fn content_of(order: &OrderKind) -> ObjectContent {
 
 /// Reads a backup from where it is stored. The files in packs become an uncompressed tar archive.
 pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: &Backup) -> io::Result<Content> {
-    match PackedBackup::of(context, packages, backup) {
-        Some(packed) => Ok(packed.archive(|_| true)),
-        None => read_object(context, packages, &backup.content, &backup.place).await,
-    }
+    let Some(packed) = PackedBackup::of(context, packages, backup) else {
+        return read_object(context, packages, &backup.content, &backup.place).await;
+    };
+
+    // If the catalog cannot be read, a download gets the reason instead of a response that breaks off.
+    let mut archive = packed.archive(|_| true);
+    let first_chunk = archive.try_next().await?;
+    Ok(stream::iter(first_chunk.map(Ok)).chain(archive).boxed())
 }
 
 /// Reads one stored object. If its bytes differ from what was written, the stream ends with an error.

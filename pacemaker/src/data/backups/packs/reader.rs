@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::sync::Arc;
 
 use common::assignment::PackageReference;
 use common::file_backups::{CatalogEntry, Extent, PackId, PackTrailer, TRAILER_LENGTH_BYTES};
@@ -30,6 +31,8 @@ pub(crate) struct PackedBackup {
     /// The pack with the catalog.
     own: PackId,
     packs: Vec<StoredPack>,
+    /// The packs are opened one by one, so they must stay even if the backup expires meanwhile.
+    _in_use: Arc<[Backup]>,
 }
 
 /// The pacemakers and the buckets.
@@ -60,7 +63,9 @@ impl PackedBackup {
     /// None for a backup that is a whole archive or a dump.
     pub(crate) fn of(context: &ClusterContext, packages: &Packages, backup: &Backup) -> Option<Self> {
         let storage = PackStorage { context: context.clone(), packages: packages.clone() };
-        Some(Self { storage, own: backup.packs.as_ref()?.id, packs: backup.all_packs() })
+        let own = backup.packs.as_ref()?.id;
+        let in_use = packages.in_use.keep(std::slice::from_ref(backup));
+        Some(Self { storage, own, packs: backup.all_packs(), _in_use: in_use })
     }
 
     /// Passes each entry of the catalog to `visit`, together with `summary`.
@@ -71,7 +76,7 @@ impl PackedBackup {
     ) -> io::Result<T> {
         let backup = self.clone();
         host::blocking(move || {
-            for entry in backup.catalog()? {
+            for entry in backup.catalog().map_err(read_error)? {
                 visit(&mut summary, entry?);
             }
             Ok(summary)
@@ -109,7 +114,7 @@ impl PackedBackup {
     }
 
     fn open(&self, id: PackId) -> io::Result<Box<dyn ReadSeek>> {
-        let pack = self.packs.iter().find(|pack| pack.id == id).ok_or_else(|| damaged("it lacks a pack"))?;
+        let pack = self.packs.iter().find(|pack| pack.id == id).ok_or_else(damaged)?;
         self.storage.open(&pack.content, &pack.place)
     }
 
@@ -122,13 +127,13 @@ impl PackedBackup {
         pack.seek(SeekFrom::Start(trailer.catalog_position))?;
         pack.take(trailer.catalog_length).read_to_end(&mut catalog)?;
         if catalog.len() as u64 != trailer.catalog_length {
-            return Err(damaged("its list of files is incomplete"));
+            return Err(damaged());
         }
 
         let lines = BufReader::new(zstd::Decoder::with_buffer(io::Cursor::new(catalog))?).lines();
         Ok(lines.map(|line| {
             let entry = line.ok().and_then(|line| serde_json::from_str(&line).ok());
-            entry.ok_or_else(|| damaged("its list of files cannot be read"))
+            entry.ok_or_else(damaged)
         }))
     }
 }
@@ -155,12 +160,28 @@ impl<'a> OpenPacks<'a> {
         pack.seek(SeekFrom::Start(extent.position))?;
 
         self.decoder.reset(ResetDirective::SessionOnly).map_err(|_| io::Error::other("could not reset zstd"))?;
-        let frames = BufReader::new(pack.take(extent.length));
-        let size = io::copy(&mut zstd::Decoder::with_context(frames, &mut self.decoder), output)?;
-        if size != extent.size {
-            return Err(damaged("a file has the wrong size"));
+        let mut frames = Frames { bytes: pack.take(extent.length), has_failed: false };
+        let copied = io::copy(&mut zstd::Decoder::with_context(BufReader::new(&mut frames), &mut self.decoder), output);
+        match copied {
+            Ok(size) if size == extent.size => Ok(()),
+            // The download has failed, or the reader of the output has ended.
+            Err(error) if frames.has_failed || error.kind() == io::ErrorKind::BrokenPipe => Err(error),
+            _ => Err(damaged()),
         }
-        Ok(())
+    }
+}
+
+/// The frames of an extent. The errors of zstd look like those of a download, so a failed download is recorded here.
+struct Frames<R> {
+    bytes: R,
+    has_failed: bool,
+}
+
+impl<R: Read> Read for Frames<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.bytes.read(buffer);
+        self.has_failed = count.is_err();
+        count
     }
 }
 
@@ -174,21 +195,19 @@ pub(super) async fn read_stored_trailer(runner: &BackupRunner, stored: &StoredOb
 
 /// Blocks.
 pub(super) fn read_trailer(pack: &mut (impl Read + Seek)) -> io::Result<PackTrailer> {
-    let unreadable = || damaged("its end cannot be read");
-
     let mut length = [0; TRAILER_LENGTH_BYTES];
-    let end = pack.seek(SeekFrom::End(0))?.checked_sub(TRAILER_LENGTH_BYTES as u64).ok_or_else(unreadable)?;
+    let end = pack.seek(SeekFrom::End(0))?.checked_sub(TRAILER_LENGTH_BYTES as u64).ok_or_else(damaged)?;
     pack.seek(SeekFrom::Start(end))?;
     pack.read_exact(&mut length)?;
     let length = u64::from(u32::from_le_bytes(length));
     if length > CHUNK_BYTES as u64 {
-        return Err(unreadable());
+        return Err(damaged());
     }
 
     let mut json = Vec::new();
-    pack.seek(SeekFrom::Start(end.checked_sub(length).ok_or_else(unreadable)?))?;
+    pack.seek(SeekFrom::Start(end.checked_sub(length).ok_or_else(damaged)?))?;
     pack.take(length).read_to_end(&mut json)?;
-    serde_json::from_slice(&json).map_err(|_| unreadable())
+    serde_json::from_slice(&json).map_err(|_| damaged())
 }
 
 /// The bytes that blocking work writes, followed by its error.
@@ -196,7 +215,7 @@ fn stream_of(work: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'stati
     let (writer, reader) = tokio::io::duplex(CHUNK_BYTES);
     let task = host::spawn_blocking(move || {
         let mut output = BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(writer));
-        work(&mut output)?;
+        work(&mut output).map_err(read_error)?;
         output.flush()
     });
 
@@ -204,6 +223,14 @@ fn stream_of(work: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'stati
     ReaderStream::with_capacity(reader, CHUNK_BYTES).chain(outcome.try_filter_map(async |()| Ok(None))).boxed()
 }
 
-fn damaged(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the backup is damaged: {reason}"))
+/// Replaces the complaints of the libraries about the bytes. A failed download may succeed if it is repeated.
+fn read_error(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(),
+        _ => error,
+    }
+}
+
+fn damaged() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the backup cannot be read: one of its packs was changed or damaged")
 }
