@@ -3,6 +3,7 @@
 mod administrator;
 mod disasters;
 mod encryption;
+mod file_packs;
 mod languages;
 mod monthly;
 mod patching;

@@ -84,11 +84,32 @@ rescue() {
     script -qec 'bash -eo pipefail rescue.sh' /dev/null <<<"$passphrase"
 }
 
+# Runs the script of the manual for the newest backup of files, with the key that `rescue` has opened.
+rescue_files() {
+    local manual=$repository/docs/operations/encryption.md newest
+    newest=$(ls -t "$bucket"/*/default/shop/files/*.backup.zst.age | sed q)
+    cp -r "$(dirname "$newest")" folder
+    cp key.txt folder
+    sed -n '/^```python/,/^```$/{/^```/!p}' "$manual" >folder/unpack.py
+    sed -n '/^for object /,/^python3 /p' "$manual" | sed "s/NAME.backup.zst/$(basename "$newest" .age)/" >folder/rescue.sh
+    (cd folder && bash -eo pipefail rescue.sh)
+    # This pack has only the last block of `numbers`, so the script has needed an earlier pack.
+    (($(zstd -dc "folder/$(basename "$newest" .age)" | wc -c) < 100000))
+}
+
 age_reads_the_backups() {
-    rescue shop/files
-    tar xOf backup | grep -a marker-file-late
+    pm run shop -- sh -c 'cd /data/files; seq 500000 >numbers; ln -s note link; mkdir -m 750 empty'
+    back_up_files
+    pm run shop -- sh -c 'echo 500001 >>/data/files/numbers'
+    back_up_files
 
     rescue shop/db
+    rescue_files
+
+    grep marker-file-late folder/restored/link
+    seq 500001 | cmp - folder/restored/numbers
+    [ "$(stat -c %a folder/restored/empty)" = 750 ]
+
     { echo 'DROP TABLE notes;' && cat backup; } | pm service shell shop db
     sql 'SELECT note FROM notes' | grep marker-row-late
 
@@ -98,7 +119,7 @@ age_reads_the_backups() {
 
 changed_backup_replaces_nothing() {
     number=$(back_up_files)
-    newest=$(ls -t "$bucket"/*/default/shop/files/*.backup.gz.age | sed q)
+    newest=$(ls -t "$bucket"/*/default/shop/files/*.backup.zst.age | sed q)
     cp "$newest" intact
     printf damage | dd of="$newest" bs=1 seek=$(($(stat -c %s "$newest") - 30)) conv=notrunc
     pm run shop -- sh -c 'echo unsaved >>/data/files/note'

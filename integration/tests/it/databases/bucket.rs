@@ -174,7 +174,7 @@ mod gate {
         let [first] = &files(&backup_dir)?[..] else {
             anyhow::bail!("there is one object");
         };
-        let lost = first.with_file_name("lost.gz");
+        let lost = first.with_file_name("lost.backup.zst");
         fs::copy(first, &lost)?;
         let object = lost.strip_prefix(&backup_dir)?.display().to_string();
         let other_address = ["s3://backups/cluster/", &format!("http://localhost:{port}")];
