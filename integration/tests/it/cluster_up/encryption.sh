@@ -91,7 +91,8 @@ rescue_files() {
     cp -r "$(dirname "$newest")" folder
     cp key.txt folder
     sed -n '/^```python/,/^```$/{/^```/!p}' "$manual" >folder/unpack.py
-    sed -n '/^for object /,/^python3 /p' "$manual" | sed "s/NAME.backup.zst/$(basename "$newest" .age)/" >folder/rescue.sh
+    sed -n '/^for object /,/^python3 /p' "$manual" |
+        sed "s/NAME.backup.zst/$(basename "$newest" .age)/" >folder/rescue.sh
     (cd folder && bash -eo pipefail rescue.sh)
     # This pack has only the last block of `numbers`, so the script has needed an earlier pack.
     (($(zstd -dc "folder/$(basename "$newest" .age)" | wc -c) < 100000))
