@@ -3,15 +3,12 @@
 //! The leader offers the packs of the last backup to the client, stores the client's new pack like any other backup,
 //! and reads from its trailer which of the offered packs it needs. `reader` finds the files of such a backup, and
 //! `archive` joins them into the tar archive that restores and downloads expect.
-//!
-//! A library for restic's format would keep its own index, locks and garbage collection in the bucket. Here, the
-//! cluster's state knows every object, so a pack is deleted like any other object when no backup needs it, the
-//! pacemakers can store packs too, and `age` stays the only encryption. That library would also need a frozen copy of
-//! the whole directory to read from.
+//! `docs/development/data-internals.md` has the reasons for this design.
 
 mod archive;
 mod reader;
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -91,7 +88,16 @@ impl PackOffer {
         }
 
         let mut stored = runner.store_in(self.destination, due, ObjectContent::Pack, bytes).await?;
-        let trailer = reader::read_stored_trailer(runner, &stored).await?;
+        if let Err(error) = self.complete_record(runner, &mut stored).await {
+            delete_refused(runner, &stored.location).await;
+            return Err(error);
+        }
+        Ok(stored)
+    }
+
+    /// Adds what the trailer of a new pack states. Fails if the pack cannot become a backup.
+    async fn complete_record(&self, runner: &BackupRunner, stored: &mut StoredObject) -> io::Result<()> {
+        let trailer = reader::read_stored_trailer(runner, stored).await?;
         if stored.location == BackupLocation::Pacemakers {
             // The files must fit into one pack, because the next backup may have to store them all again.
             check_size_on_pacemakers(trailer.stored_bytes)?;
@@ -100,8 +106,19 @@ impl PackOffer {
         let offered = |earlier: &EarlierPack| self.packs.iter().find(|pack| pack.id == earlier.id).cloned();
         let earlier = trailer.earlier.iter().map(offered).collect::<Option<_>>();
         let earlier = earlier.ok_or_else(|| io::Error::other("the backup refers to a pack that was not offered"))?;
-        record_trailer(&mut stored, &trailer, earlier);
-        Ok(stored)
+        record_trailer(stored, &trailer, earlier);
+        Ok(())
+    }
+}
+
+/// Deletes a new pack from its bucket, because the state will never know it. The pacemakers do that by themselves.
+async fn delete_refused(runner: &BackupRunner, place: &BackupLocation) {
+    let BackupLocation::Bucket { number, key } = place else { return };
+
+    let keys = BTreeSet::from([key.clone()]);
+    let deletion = async { runner.open(*number)?.delete(&keys).await };
+    if let Err(error) = deletion.await {
+        tracing::warn!(bucket = number, object = key, %error, "could not delete the object of a failed backup");
     }
 }
 
