@@ -7,6 +7,7 @@ pub mod application_problems;
 pub mod applications;
 pub mod background;
 mod backup_details;
+pub mod backup_files;
 pub mod backups;
 pub mod buckets;
 pub mod certificates;

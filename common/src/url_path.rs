@@ -14,6 +14,11 @@ pub fn encode(name: &str) -> String {
     utf8_percent_encode(name, ENCODED).to_string()
 }
 
+/// Encodes a value for the query of a URL, in which `&` and `+` have a meaning.
+pub fn encode_query_value(value: &str) -> String {
+    encode(value).replace('&', "%26").replace('+', "%2B")
+}
+
 /// Decodes a name of a URL; none if it is malformed or not UTF-8.
 pub fn decode(part: &str) -> Option<String> {
     // The library keeps a `%` that is not followed by two digits.

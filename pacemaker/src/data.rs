@@ -66,6 +66,7 @@ pub(crate) use self::backups::storage::read;
 use self::backups::storage::{Destination, content_of};
 pub(crate) use self::backups::test_restore::TestRestores;
 pub(crate) use self::backups::upkeep::{BackupSchedule, Discards};
+pub(crate) use self::client::import_files;
 use self::client::output;
 pub(crate) use self::database_checks::DatabaseChecks;
 pub(crate) use self::gzip::compress;

@@ -6,6 +6,7 @@ mod account;
 mod application_names;
 mod applications;
 mod authentication;
+mod backup_files;
 mod backup_tables;
 mod backups;
 mod buckets;

@@ -8,11 +8,12 @@ BACK_UP = "pm service backup $application db"
 BACK_UP_ALL = "pm service backup $application --all"
 DETACH = "pm service detach $application db"
 ADD_MYSQL = "pm service create $application stock --plugin mysql"
+ADD_DIRECTORY = "pm service create $application reports --plugin filesystem"
 BEGIN_IMPORT = call("POST ~/services/{service}/imports", service="stock")
 ONE_NODE = "there is only one node"
 
 SERVICES = [
-    command("POST /v1/services", "pm service create $application reports --plugin filesystem", is_ordinary=True),
+    command("POST /v1/services", ADD_DIRECTORY, is_ordinary=True),
     request("PUT ~/services/{service}", '{"plugin": "paasmaker.service.filesystem"}', {"service": "reports"}),
     command("POST ~/services/{service}/password", "pm service rotate $application db"),
     command("POST ~/services/{service}/detach", DETACH),
@@ -62,6 +63,12 @@ BACKUPS = [
         "POST ~/services/{service}/uploads",
         "pm service restore $application db --file $export --yes",
         prepare=[export("db")],
+    ),
+    command(
+        "POST ~/services/{service}/backups/{number}/restore-files",
+        "pm service restore $application reports --path . --yes",
+        prepare=[ADD_DIRECTORY, "pm service backup $application reports"],
+        **NEW,
     ),
     command("POST ~/backup-sets/restore", "pm service restore $application --all --yes", prepare=[BACK_UP_ALL]),
     command(

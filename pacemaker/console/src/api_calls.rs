@@ -389,6 +389,16 @@ impl Visitor {
         self.open(self.build_request(endpoint, names, &NoQuery {}, body)?).await
     }
 
+    /// Reads from an endpoint that returns bytes.
+    pub(crate) async fn download<P: Names, Q: Serialize, A>(
+        &self,
+        endpoint: &Endpoint<P, Q, (), A>,
+        names: &P,
+        query: &Q,
+    ) -> PageResult<Body> {
+        self.open(self.build_request(endpoint, names, query, Body::empty())?).await
+    }
+
     /// Searches the logs of an application.
     pub(crate) async fn search_logs(&self, id: ApplicationId, search: &LogSearch) -> PageResult<LogEntries> {
         let body = self.open(self.build_request(&SEARCH, &id, search, Body::empty())?).await?;

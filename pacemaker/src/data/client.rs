@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use common::api::runs::RunEnd;
 use common::application::image::VOLUMES;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, ServiceName};
 use common::restore_report::{IncompleteRestore, RESTORE_REPORT_MAX_BYTES};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -22,7 +22,7 @@ use pacemaker_views::instances::one_off::ClientPurpose;
 
 use super::gzip::peek_dump;
 use super::{Attempt, BackupRunner};
-use crate::nodes::one_off::OneOffError;
+use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::{ClientRequest, RunningTask, TaskEvent, TaskFailure, append_tail};
 use crate::services::{Content, ServiceError, Transfer};
 
@@ -176,6 +176,23 @@ impl BackupRunner {
         let outcome = self.run_task(attempt, args, input_failure.watch(bytes)).await;
         input_failure.explain("the backup", outcome)
     }
+}
+
+/// Puts the files of an archive from a backup into a directory: either all of them or none. Other files stay.
+pub(crate) async fn import_files(
+    one_offs: &OneOffs,
+    application: ApplicationId,
+    service: &ServiceName,
+    archive: Content,
+) -> io::Result<()> {
+    let request = ClientRequest { application, purpose: ClientPurpose::Files };
+    let args = ["service", "client", "import", service.as_str()].map(str::to_owned).to_vec();
+    let input_failure = InputFailure::default();
+    let input = input_failure.watch(archive);
+    let client = one_offs.run_client(request, &mut Vec::new(), args, input).await.map_err(not_started)?;
+
+    let outcome = client.finish().await;
+    input_failure.explain("the backup", result(&outcome.end, &outcome.errors))
 }
 
 /// The error of a task that no node has accepted.

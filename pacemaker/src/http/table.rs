@@ -10,11 +10,12 @@ use serde_json::Value;
 use super::{definitions, documents, users};
 use crate::http::endpoint::{Route, raw_route};
 use crate::http::{
-    account, applications, backup_tables, backups, buckets, certificates, changes, clocks, cluster, cluster_backups,
-    crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains, log_search, moves,
-    network, nodes, notifications, offers, openapi, packages, plans, problems, proofs, protection, read_only, recovery,
-    registries, rehearsals, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor, services,
-    sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens, why, workspaces,
+    account, applications, backup_files, backup_tables, backups, buckets, certificates, changes, clocks, cluster,
+    cluster_backups, crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains,
+    log_search, moves, network, nodes, notifications, offers, openapi, packages, plans, problems, proofs, protection,
+    read_only, recovery, registries, rehearsals, replicas, reports, repositories, routes, rules, runs, runtimes,
+    second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage, user_tokens,
+    why, workspaces,
 };
 
 /// All endpoints.
@@ -65,6 +66,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         ssh_keys::endpoints,
         services::endpoints,
         backups::endpoints,
+        backup_files::endpoints,
         backup_tables::endpoints,
         imports::endpoints,
         upgrades::endpoints,

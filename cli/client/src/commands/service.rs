@@ -12,6 +12,7 @@ mod clone;
 mod copy;
 mod empty;
 mod end_session;
+mod files;
 mod list;
 mod moving;
 pub(crate) mod orders;

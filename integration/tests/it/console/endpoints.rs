@@ -36,7 +36,7 @@ const UNUSED: [(&str, &str); 9] = [
     ),
     (
         "It belongs to a setup that only `pm` offers, which explains the consequences.",
-        "backups::EXPORT_TABLES services::REVOKE_READ_ONLY standby::CHOOSE_TAKEOVER",
+        "services::REVOKE_READ_ONLY standby::CHOOSE_TAKEOVER",
     ),
     (
         "A mistake can lock everyone out of the console, or out of approvals.",

@@ -125,3 +125,15 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn one_file_or_folder_comes_back_without_the_rest() -> Result<()> {
+    let dev = DevProcess::start_isolated().await?;
+    deploy_counter(&dev).await?;
+
+    let output = shell(&dev, include_str!("moment/single_files.sh")).await?;
+
+    ensure!(output.contains("all steps have passed"), "{output}");
+    dev.mark_passed();
+    Ok(())
+}

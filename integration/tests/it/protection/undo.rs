@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::{
-    Endpoint, NoQuery, applications, backups, crons, definitions, documents, domains, imports, keep, log_drains,
-    notifications, protection, repositories, rules, runs, services, settings, upgrades,
+    Endpoint, NoQuery, applications, backup_files, backups, crons, definitions, documents, domains, imports, keep,
+    log_drains, notifications, protection, repositories, rules, runs, services, settings, upgrades,
 };
 use integration::{DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
@@ -40,6 +40,7 @@ const OPERATIONS: &[((&str, &str), &[&str])] = &[
     (key(&applications::RESTART), &["restart shop"]),
     (key(&applications::COPY), &["--workspace test app publish shop --to default --code-only --yes"]),
     (key(&applications::SCALE), &["scale shop web=0"]),
+    (key(&backup_files::RESTORE_FILES), &["service backup shop kept", "service restore shop --path uploads --yes"]),
     (key(&backups::RESTORE_SET), &["service backup shop --all", "service restore shop --all --yes"]),
     (key(&crons::ADD), &[ADD_CRON]),
     (key(&crons::REMOVE), &[ADD_CRON, "cron remove shop task{N} --yes"]),

@@ -2,7 +2,8 @@
 //!
 //! The leader offers the packs of the last backup to the client, stores the client's new pack like any other backup,
 //! and reads from its trailer which of the offered packs it needs. `reader` finds the files of such a backup, and
-//! `archive` joins them into the tar archive that restores and downloads expect.
+//! `archive` joins them into the tar archive that restores and downloads expect. `selection` finds the
+//! files that a user has named.
 //!
 //! A library for restic's format would keep its own index, locks and garbage collection in the bucket. Here, the
 //! cluster's state knows every object, so a pack is deleted like any other object when no backup needs it, the
@@ -11,6 +12,7 @@
 
 mod archive;
 mod reader;
+pub(crate) mod selection;
 
 use std::io;
 

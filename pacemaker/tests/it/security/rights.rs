@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use common::api::tokens::CreateToken;
 use common::api::{
-    account, application_problems, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
-    crons, definitions, dns, documents, domains, git, imports, instances, jobs, log_drains, nodes, notifications,
-    offers, packages, protection, recovery, registries, rehearsals, repositories, routes, rules, runs, runtimes,
-    services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users, why, workspaces,
+    account, application_problems, applications, backup_files, backups, buckets, certificates, changes, cluster,
+    cluster_backups, crons, definitions, dns, documents, domains, git, imports, instances, jobs, log_drains, nodes,
+    notifications, offers, packages, protection, recovery, registries, rehearsals, repositories, routes, rules, runs,
+    runtimes, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -125,6 +125,10 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", services::RESTORE.path, User(Developer)),
     ("get", services::DOWNLOAD.path, User(Developer)),
     ("delete", services::DELETE_BACKUP.path, User(Developer)),
+    ("get", backup_files::LIST_FILES.path, User(Developer)),
+    ("get", backup_files::READ_FILE.path, User(Developer)),
+    ("get", backup_files::PACK_FILES.path, User(Developer)),
+    ("post", backup_files::RESTORE_FILES.path, User(Developer)),
     ("get", backups::EXPORT_TABLES.path, User(Developer)),
     ("post", backups::TEMPORARY.path, User(Developer)),
     ("post", backups::UPLOAD.path, User(Developer)),

@@ -89,6 +89,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         workspaces [CREATE LIMIT]
     }),
     (Policy::Writes, endpoints! {
+        backup_files [RESTORE_FILES]
         backups [RESTORE_SET]
         crons [START]
         imports [BEGIN FINISH]

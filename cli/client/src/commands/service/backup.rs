@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::orders::{ApplicationService, ServiceRef, describe_newest, follow, wait_for_backup};
 use super::transfer::write_out;
-use super::{ServiceTarget, find};
+use super::{ServiceTarget, files, find};
 use crate::commands::keep::warn_that_backups_lack_files;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
@@ -24,6 +24,7 @@ use crate::terminal::{confirm, value};
   pm service backup shop --every 1d --keep 14  makes one every day, and keeps two weeks of them
   pm service backup shop --every off           stops scheduled backups, including the nightly ones
   pm service backup shop --download 3 > 3.gz   writes backup 3 to a file
+  pm service backup shop --list 3              lists the files in backup 3 of a directory
   pm service backup shop --delete 3            deletes backup 3")]
 pub(crate) struct BackupArguments {
     #[command(flatten)]
@@ -41,8 +42,28 @@ pub(crate) struct BackupArguments {
     #[arg(long, value_name = "NUMBER", conflicts_with = "every")]
     delete: Option<u64>,
     /// Write the backup with this number to standard output, compressed by gzip.
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["every", "delete"])]
+    #[arg(long, value_name = "NUMBER", group = "source", conflicts_with_all = ["every", "delete"])]
     download: Option<u64>,
+    /// List the files in the backup with this number, for a directory.
+    #[arg(long, value_name = "NUMBER", group = "source", conflicts_with_all = ["all", "every", "delete", "adopt"])]
+    list: Option<u64>,
+    /// Download only these files and folders, as a tar.gz; or list only this folder.
+    #[arg(
+        long = "path",
+        value_name = "PATH",
+        num_args = 1..,
+        requires = "source",
+        conflicts_with_all = ["all", "every", "delete", "adopt"]
+    )]
+    paths: Vec<String>,
+    /// Download only this file, as it is.
+    #[arg(
+        long,
+        value_name = "PATH",
+        requires = "download",
+        conflicts_with_all = ["all", "every", "delete", "adopt", "list", "paths"]
+    )]
+    file: Option<String>,
     /// Add a backup from the bucket that the cluster does not know, as listed by `pm cluster bucket`.
     #[arg(long, value_name = "OBJECT", conflicts_with_all = ["every", "delete", "download"])]
     adopt: Option<String>,
@@ -88,6 +109,18 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
     let target = &arguments.target;
     if arguments.all {
         return super::sets::back_up(connection, &target.application).await;
+    }
+
+    if let Some(number) = arguments.list {
+        return files::list(connection, target, number, &arguments.paths).await;
+    }
+    if let Some(number) = arguments.download {
+        if let Some(file) = &arguments.file {
+            return files::download_file(connection, target, number, file).await;
+        }
+        if !arguments.paths.is_empty() {
+            return files::download_archive(connection, target, number, &arguments.paths).await;
+        }
     }
 
     let action = format!("back up a service of `{}`", target.application);

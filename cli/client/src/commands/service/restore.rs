@@ -1,7 +1,7 @@
 //! `pm service restore`: replaces a service's data with a backup, and keeps the old data for a week.
 //!
 //! This file chooses the backup and where it goes. See `copy` for `--into` and `--swap`, `upload` for `--file`,
-//! `recover` for `--to`, and `empty` for `--empty`.
+//! `recover` for `--to`, `files` for `--path`, and `empty` for `--empty`.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,7 @@ use common::api::services::{BackupView, RestoreRequest};
 use common::id::ServiceName;
 use serde_json::json;
 
+use super::files::{self, FileRestore};
 use super::orders::{
     ApplicationService, RestoreTarget, describe_restore, restored_data, run_restore, warn_before_restore,
 };
@@ -32,6 +33,7 @@ use crate::terminal::suggestion::{application_argument, command_with_yes};
   pm service restore shop --to 14:05 --into check  does the same with the data of that time
   pm service shell shop check                      opens that copy
   pm service restore shop --swap check             makes it live
+  pm service restore shop --path uploads/logo.png  restores one file from the latest backup
   pm service restore shop --file 3.gz              replaces the data with a downloaded backup")]
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
@@ -42,6 +44,14 @@ pub(crate) struct RestoreArguments {
     /// Restore a file that `pm service backup --download` or `pm service export` has written.
     #[arg(long, value_name = "FILE", conflicts_with = "backup")]
     file: Option<PathBuf>,
+    /// Restore only these files and folders of a directory. All other files stay, also within these folders.
+    #[arg(
+        long = "path",
+        value_name = "PATH",
+        num_args = 1..,
+        conflicts_with_all = ["file", "to", "into", "swap", "all", "empty"]
+    )]
+    paths: Vec<String>,
     /// Restore a managed PostgreSQL as it was at this time: `14:05`, `2026-12-25 14:05:30`, RFC 3339, or `latest`.
     #[arg(long, value_name = "TIME", conflicts_with_all = ["backup", "file", "swap", "empty"])]
     to: Option<String>,
@@ -80,6 +90,11 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
     let RestoreArguments { target, backup, file, to, into, swap, all, .. } = arguments;
     if let Some(set) = all {
         return super::sets::restore(connection, &target.application, *set, arguments.yes).await;
+    }
+
+    if !arguments.paths.is_empty() {
+        let restore = FileRestore { target, backup: *backup, paths: &arguments.paths, is_confirmed: arguments.yes };
+        return files::restore(connection, &restore).await;
     }
 
     // Without options, the cluster chooses the best source for a service that has lost its data.

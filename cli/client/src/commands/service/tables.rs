@@ -51,8 +51,7 @@ async fn export_from_backup(
     let action = format!("export tables from backup {number} of `{}`", target.application);
     let ApplicationService { application, service } = find(connection, target, &action).await?;
 
-    // These two characters are allowed in a path, but have a meaning in a query.
-    let tables = url_path::encode(&tables.join("\n")).replace('&', "%26").replace('+', "%2B");
+    let tables = url_path::encode_query_value(&tables.join("\n"));
     let path = format!("{}?tables={tables}", EXPORT_TABLES.path_to(&(application.id, service.name, number)));
     let frames = connection.client.stream_at(&EXPORT_TABLES, path, None).await.map_err(connection.failed(&action))?;
     show_to_end(frames, connection, action).await

@@ -235,6 +235,7 @@ fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingV
 fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Markup {
     let mut backups: Vec<_> = service.backups.iter().collect();
     backups.sort_by_key(|backup| Reverse(backup.number));
+    let is_directory = service.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM);
 
     html! {
         @if !backups.is_empty() {
@@ -263,6 +264,9 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                             @if !backup.is_replaced_data() && backup.copy.is_none() {
                                 form method="post" action=(backup_path("download")) data-stays {
                                     button .quiet { "Download" }
+                                }
+                                @if is_directory {
+                                    a .button .quiet href=(backup_path("files")) { "Browse this backup" }
                                 }
                             }
                             (action(&backup_path("delete"), "Delete", &delete_question, &[]))

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::{
-    Endpoint, applications, backups, crons, definitions, documents, domains, imports, keep, log_drains, notifications,
-    protection, repositories, rules, runs, services, settings, upgrades,
+    Endpoint, applications, backup_files, backups, crons, definitions, documents, domains, imports, keep, log_drains,
+    notifications, protection, repositories, rules, runs, services, settings, upgrades,
 };
 use common::id::ServiceName;
 use common::manifest::runtime::IMAGE;
@@ -32,6 +32,7 @@ const COVERAGE: &[(&str, &[EndpointKey])] = &[
     ("damage", &[
         key(&backups::RESTORE_SET), key(&crons::START), key(&imports::BEGIN), key(&imports::FINISH), key(&runs::RUN),
         key(&runs::START), key(&services::RESTORE), key(&services::IMPORT), key(&upgrades::UPGRADE),
+        key(&backup_files::RESTORE_FILES),
     ]),
     ("define", &[
         key(&notifications::ADD), key(&repositories::CONNECT), key(&repositories::DISCONNECT), key(&crons::ADD),
