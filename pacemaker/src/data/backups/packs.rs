@@ -2,11 +2,12 @@
 //!
 //! The leader offers the packs of the last backup to the client, stores the client's new pack like any other backup,
 //! and reads from its trailer which of the offered packs it needs. `reader` finds the files of such a backup, and
-//! `archive` joins them into the tar archive that restores and downloads expect.
-//! `docs/development/data-internals.md` has the reasons for this design.
+//! `archive` joins them into the tar archive that restores and downloads expect. `selection` finds the files that a
+//! user has named. `docs/development/data-internals.md` has the reasons for this design.
 
 mod archive;
 mod reader;
+pub(crate) mod selection;
 
 use std::collections::BTreeSet;
 use std::io;
