@@ -191,7 +191,8 @@ pub(crate) async fn import_files(
     let request = ClientRequest { application, purpose: ClientPurpose::Files };
     let args = ["service", "client", "import", service.as_str()].map(str::to_owned).to_vec();
     let input_failure = InputFailure::default();
-    let input = input_failure.watch(archive);
+    // A plain archive that breaks off after a file that ends with zeros would look complete to the client.
+    let input = input_failure.watch(wrap_uncompressed(archive));
     let client = one_offs.run_client(request, &mut Vec::new(), args, input).await.map_err(not_started)?;
 
     let outcome = client.finish().await;
