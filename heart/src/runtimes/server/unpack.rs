@@ -110,9 +110,9 @@ pub(super) fn begin_replay(data: &Path, target: ReplayTarget<'_>, action: &str) 
 
 /// The target for a time, in data that was just unpacked.
 pub(super) fn target_at<'a>(program: &Path, data: &Path, time: &'a str) -> io::Result<ReplayTarget<'a>> {
-    let position = stop_position(program, data, time, None)?;
+    let stop = stop_position(program, data, time, None)?;
     // Without a position, the server says what is wrong with the log.
-    Ok(position.map_or(ReplayTarget::Time(time), ReplayTarget::Position))
+    Ok(stop.map_or(ReplayTarget::Time(time), |stop| ReplayTarget::Position(stop.position)))
 }
 
 /// The timeline of the last primary. PostgreSQL's own search would stop at a timeline of which nothing was archived.

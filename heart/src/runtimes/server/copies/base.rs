@@ -45,7 +45,7 @@ const TIMELINE_DIGITS: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 struct BaseRecord {
     progress: BaseProgress,
-    /// The position in the log at which the replay has stopped.
+    /// The position in the log up to which a clone must replay.
     position: u64,
     boot_id: String,
 }
@@ -87,16 +87,21 @@ pub(super) fn describe(wanted_bytes: Option<u64>) -> io::Result<BaseStatus> {
         File::create(directory.join(USED_FILE))?.set_modified(SystemTime::now())?;
     }
 
-    Ok(match (read_record(&directory)?, wanted_bytes) {
+    // In the room, a copy shares the blocks of its base, and only needs space for what it changes.
+    let needed = wanted_bytes.map(|bytes| bytes.saturating_add(if has_room() { bytes / 4 } else { bytes }));
+    Ok(match (read_record(&directory)?, needed) {
         (Some(record), _) => BaseStatus::Present(record.progress),
         (None, Some(bytes)) if is_copied_often && is_within_budget(disk_fill(&directory), bytes) => BaseStatus::Wanted,
         (None, _) => BaseStatus::Unwanted,
     })
 }
 
-/// True if a base and a copy leave the disk so empty that the node keeps its caches.
-fn is_within_budget(fill: DiskFill, bytes: u64) -> bool {
-    let needed = bytes.saturating_mul(2);
+fn has_room() -> bool {
+    std::env::var_os(ROOM_VARIABLE).is_some()
+}
+
+/// True if the bytes of a base and a copy leave the disk so empty that the node keeps its caches.
+fn is_within_budget(fill: DiskFill, needed: u64) -> bool {
     let afterwards = DiskFill { used: fill.used.saturating_add(needed), free: fill.free.saturating_sub(needed) };
     afterwards.excess() == 0 && afterwards.spare() > 0
 }
@@ -113,8 +118,7 @@ pub(super) fn advance(major: u32, from: Option<&BaseProgress>, to: BaseProgress)
     remove_if_present(&directory.join(PROGRESS_FILE))?;
 
     let data = directory.join(DATA_DIRECTORY);
-    let has_room = std::env::var_os(ROOM_VARIABLE).is_some();
-    let reserve = if has_room { Reserve::ROOM } else { Reserve::of_shared_disk(&directory) };
+    let reserve = if has_room() { Reserve::ROOM } else { Reserve::of_shared_disk(&directory) };
     let spec =
         SideServerSpec { data: &data, lock: &lock, clients: Clients::Administrator, reserve, settings: Vec::new() };
     let position = replay(&program_for(major)?, spec, reached, &to.time.to_string()).inspect_err(|_| {
@@ -141,19 +145,22 @@ fn replay(program: &Path, mut spec: SideServerSpec<'_>, reached: Option<u64>, ti
         fs::remove_file(data.join("pg_wal").join(name))?;
     }
 
-    let position = stop_position(program, data, time, reached)?
+    let stop = stop_position(program, data, time, reached)?
         .ok_or_else(|| io::Error::other("the log ends before that time"))?;
 
-    spec.settings = begin_replay(data, ReplayTarget::Position(position), "shutdown")?;
-    spec.settings.push(UNFLUSHED.to_owned());
-    SideServer::spawn(&spec)?.wait()?;
+        // A clone replays everything after the last checkpoint anyway, so only a new checkpoint makes a replay useful.
+    if reached.is_none_or(|reached| stop.last_checkpoint > reached) {
+        spec.settings = begin_replay(data, ReplayTarget::Position(stop.position), "shutdown")?;
+        spec.settings.push(UNFLUSHED.to_owned());
+        SideServer::spawn(&spec)?.wait()?;
+    }
 
     for (path, metadata) in list_tree(data)? {
         let mode = if metadata.is_dir() { 0o755 } else { 0o644 };
         fs::set_permissions(data.join(path), Permissions::from_mode(mode))?;
     }
     fs::set_permissions(data, Permissions::from_mode(0o755))?;
-    Ok(position)
+    Ok(stop.position)
 }
 
 /// The segments of the log, each with its number in any timeline, and its name.
@@ -226,7 +233,7 @@ mod tests {
     fn base_is_only_wanted_if_it_leaves_room_for_a_copy_and_the_caches() {
         let fill = DiskFill { used: 50 << 30, free: 50 << 30 };
 
-        assert!(is_within_budget(fill, 10 << 30));
-        assert!(!is_within_budget(fill, 20 << 30));
+        assert!(is_within_budget(fill, 20 << 30));
+        assert!(!is_within_budget(fill, 40 << 30));
     }
 }

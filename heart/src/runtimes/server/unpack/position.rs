@@ -3,7 +3,7 @@
 //! PostgreSQL replays everything up to the first commit after a time. But `DROP DATABASE` deletes the files before it
 //! commits, so on a quiet server, even a much earlier time would include the drop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::fs::symlink;
@@ -43,7 +43,17 @@ struct LogSummary {
     has_later_commit: bool,
     /// The position at which the base backup has ended. Before it, the files are not consistent.
     backup_end: Option<u64>,
+    /// The positions of the checkpoints.
+    checkpoints: BTreeSet<u64>,
     events: BTreeMap<u64, Event>,
+}
+
+/// The place in the log at which a recovery must stop.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runtimes::server) struct StopPosition {
+    pub(in crate::runtimes::server) position: u64,
+    /// The position of the last checkpoint up to there, or 0.
+    pub(in crate::runtimes::server) last_checkpoint: u64,
 }
 
 impl LogSummary {
@@ -59,6 +69,9 @@ impl LogSummary {
             && label.contains(&format!("START WAL LOCATION: {} ", start.trim()))
         {
             self.backup_end.get_or_insert(record.position);
+        }
+        if record.text.starts_with("CHECKPOINT_ONLINE") || record.text.starts_with("CHECKPOINT_SHUTDOWN") {
+            self.checkpoints.insert(record.position);
         }
         self.events.extend(event(record).map(|event| (record.position, event)));
     }
@@ -81,7 +94,7 @@ pub(in crate::runtimes::server) fn stop_position(
     data: &Path,
     time: &str,
     reached: Option<u64>,
-) -> io::Result<Option<u64>> {
+) -> io::Result<Option<StopPosition>> {
     let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
     let label = if reached.is_some() { String::new() } else { fs::read_to_string(data.join("backup_label"))? };
     let log = Log::open(program, data)?;
@@ -107,7 +120,10 @@ pub(in crate::runtimes::server) fn stop_position(
         stop = log.last_commit_before(beginning)?;
     }
 
-    Ok(reached.or(summary.backup_end).map(|earliest| stop.max(earliest)))
+    let Some(earliest) = reached.or(summary.backup_end) else { return Ok(None) };
+    let position = stop.max(earliest);
+    let last_checkpoint = summary.checkpoints.range(..=position).next_back().copied().unwrap_or_default();
+    Ok(Some(StopPosition { position, last_checkpoint }))
 }
 
 /// The transaction that has dropped the live database, unless another database has replaced it since.
