@@ -13,7 +13,7 @@ use pacemaker_core::data::archives::ArchiveEvent;
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::backups::Backup;
-use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
+use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead, unpacked_log_bytes};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::archives::plans::{archived_bytes, files_to_merge, is_full};
@@ -141,9 +141,12 @@ impl BackupRunner {
 
         let merged = files_to_merge(&archive).to_vec();
         let merges = !merged.is_empty();
+        // The trailer of gzip only has the size of the last part.
+        let unpacked: u64 = merged.iter().map(unpacked_log_bytes).sum();
+        let restored_size = Some(unpacked + (state.position - after.position));
         let log = compress(reader.log(after.position..state.position));
         let bytes = self.read_files(merged).chain(log).boxed();
-        let file = self.store_file(key, bytes, state.at).await?;
+        let file = Backup { restored_size, ..self.store_file(key, bytes, state.at).await? };
 
         let event = ArchiveEvent::Log { after, file, merges, head };
         self.record_event(key, event).await?;

@@ -41,7 +41,7 @@ impl FileRecovery<'_> {
         // The base may take long, and fail.
         let _in_use = self.runner.packages.in_use.keep(&chain.files);
         self.check_major(chain.major)?;
-        let new = &NewCopy { bytes: unpacked_bytes(&chain), ..new.clone() };
+        let new = &NewCopy { bytes: chain.unpacked_bytes(), ..new.clone() };
 
         if let Some(base) = self.base(new.bytes).await
             && let Some(report) = self.clone_base(new, base, &chain, time).await?
@@ -197,9 +197,4 @@ impl ServerCopies<'_> {
         self.feed_task(base.host, CopyAccess::Base, &task, self.runner.read_files(files)).await?;
         Ok(Some(to))
     }
-}
-
-/// The size of a chain's files when they are unpacked, as far as it is known.
-fn unpacked_bytes(chain: &Chain) -> u64 {
-    chain.files.iter().map(|file| file.restored_size.unwrap_or_default().max(file.content.size)).sum()
 }

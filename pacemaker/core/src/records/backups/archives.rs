@@ -81,7 +81,22 @@ impl Archive {
     }
 }
 
+/// The size of a file of log when it is unpacked. No such file has 4 GiB, but format 7 recorded merged files as that
+/// much too large.
+pub fn unpacked_log_bytes(file: &Backup) -> u64 {
+    (file.restored_size.unwrap_or_default() % (1 << 32)).max(file.content.size)
+}
+
 impl Chain {
+    /// The size of its files when they are unpacked, as far as it is known.
+    pub fn unpacked_bytes(&self) -> u64 {
+        let Some((base, log)) = self.files.split_first() else {
+            return 0;
+        };
+        let base_bytes = base.restored_size.unwrap_or_default().max(base.content.size);
+        log.iter().map(unpacked_log_bytes).fold(base_bytes, u64::saturating_add)
+    }
+
     /// The earliest time that it can recover.
     pub fn since(&self) -> Timestamp {
         self.files.first().map(|file| file.at).unwrap_or_default()

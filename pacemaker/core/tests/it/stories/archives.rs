@@ -259,3 +259,14 @@ fn preview_has_no_archive_and_its_earlier_archive_is_dropped() {
     assert!(!referenced_packages(&world.state).contains(&digest));
     assert_eq!(goal(&world, preview), Some(ArchiveGoal::Release));
 }
+
+#[test]
+fn merged_log_does_not_add_gigabytes_to_the_size_of_a_copy() {
+    let mut world = running_world(90);
+    let mut sized = |content, bytes| Backup { restored_size: Some(bytes), ..store_file(&mut world, content).0 };
+    let files = vec![sized("base", 9 << 30), sized("log", 5_000), sized("merged by format 7", (4 << 30) + 700)];
+
+    let chain = Chain { major: 15, database: "shop".to_owned(), files, unmerged: 0 };
+
+    assert_eq!(chain.unpacked_bytes(), (9 << 30) + 5_700);
+}
