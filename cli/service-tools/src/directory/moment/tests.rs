@@ -63,6 +63,30 @@ fn the_last_pass_carries_only_the_changes_and_the_copy_is_exact() {
 }
 
 #[test]
+fn a_file_that_is_saved_during_a_pass_is_neither_left_out_nor_cut_off() {
+    for save in ["printf longer >new; mv new $name", "printf longer >$name"] {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        shell(root, "printf old >a; printf old >b");
+        let mut tracker = Tracker::new(vec![Part::all_of(root)], Index::default());
+
+        let mut contents = Vec::new();
+        tracker
+            .run_pass(&mut |_, bytes| {
+                contents.push(String::from_utf8_lossy(bytes).into_owned());
+                shell(root, &format!("for name in a b; do {save}; done"));
+                Ok(())
+            })
+            .unwrap();
+
+        let sizes: Vec<u64> =
+            tracker.entries().iter().filter(|entry| entry.is_file()).map(|entry| entry.size).collect();
+        assert_eq!(contents, ["old", "longer"], "{save}");
+        assert_eq!(sizes, [3, 6], "{save}");
+    }
+}
+
+#[test]
 fn a_write_to_a_mapped_file_is_noticed() {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();

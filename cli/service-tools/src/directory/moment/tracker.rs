@@ -27,6 +27,8 @@ const RELIABLE_FILE_SYSTEMS: [i128; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 const TIME_RESOLUTION: i64 = 1;
 /// A pass that is short enough for a freeze.
 const SHORT_PASS: Duration = Duration::from_millis(100);
+/// The most attempts to open a file that is being replaced. Only microseconds pass between its `stat` and its `open`.
+const OPEN_ATTEMPTS_MAX: usize = 5;
 
 /// The receiver of changed bytes.
 pub(super) type BlockWriter<'a> = &'a mut dyn FnMut(Block, &[u8]) -> io::Result<()>;
@@ -240,7 +242,7 @@ impl Tracker {
         while let Some((path, name, metadata)) = pending.pop() {
             let visited = metadata.and_then(|metadata| {
                 if !metadata.file_type().is_socket() {
-                    entries.push(self.visit(&path, name.clone(), &metadata, write)?);
+                    entries.push(self.visit_listed(&path, &name, &metadata, write)?);
                 }
                 if metadata.is_dir() {
                     for child in fs::read_dir(&path)? {
@@ -256,7 +258,7 @@ impl Tracker {
 
             let Err(error) = visited else { continue };
             match (Errno::from_io_error(&error), &mut self.unreadable) {
-                // The next pass sees what has become of a file that the application is replacing.
+                // The application has deleted or moved the file since its directory was listed.
                 (Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP), _) => {}
                 // Errors of the receiver have no number.
                 (Some(errno), Some(unreadable)) => {
@@ -293,9 +295,37 @@ impl Tracker {
         files.insert(inode, file);
     }
 
+    /// Visits a name whose directory may have been listed long ago. A changed file is taken as it is now: a pass
+    /// without a freeze can be the only one, and would otherwise leave out a replaced file or cut off a rewritten file.
+    fn visit_listed(
+        &mut self,
+        path: &Path,
+        name: &Path,
+        listed: &Metadata,
+        write: BlockWriter<'_>,
+    ) -> io::Result<Entry> {
+        let known = self.index.files.get(&(listed.dev(), listed.ino()));
+        let is_unchanged = known.is_some_and(|file| file.stamp == Some(stamp_of(listed)));
+        if is_unchanged || !listed.is_file() {
+            return self.visit(path, name.to_owned(), listed, write);
+        }
+
+        for _ in 0..OPEN_ATTEMPTS_MAX {
+            let current = fs::symlink_metadata(path)?;
+            if !current.is_file() {
+                break;
+            }
+            match self.visit(path, name.to_owned(), &current, write) {
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::NOENT) => {}
+                visited => return visited,
+            }
+        }
+        Err(Errno::NOENT.into())
+    }
+
     fn visit(&mut self, path: &Path, name: PathBuf, metadata: &Metadata, write: BlockWriter<'_>) -> io::Result<Entry> {
         let inode = (metadata.dev(), metadata.ino());
-        let stamp = Some((metadata.ctime(), metadata.ctime_nsec(), metadata.len()));
+        let stamp = Some(stamp_of(metadata));
         // If this pass has seen the inode under another name, that file may be deleted, and this one is new.
         let has_one_name = metadata.is_file() && metadata.nlink() == 1;
         let known = self.index.files.get(&inode).filter(|file| !has_one_name || file.pass != self.pass);
@@ -369,6 +399,11 @@ impl TrackedFile {
         }
         Ok(())
     }
+}
+
+/// The change time and the size of a file.
+fn stamp_of(metadata: &Metadata) -> (i64, i64, u64) {
+    (metadata.ctime(), metadata.ctime_nsec(), metadata.len())
 }
 
 /// The length of a block after whose start a file has this many bytes.
