@@ -134,8 +134,8 @@ async fn check_pack(runner: &BackupRunner, pack: &StoredPack, check: PackCheck) 
             let written = runner.open(*number)?.written(key).await?;
             written.map(drop).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("`{key}` is missing")))
         }
-        // The pacemakers check and repair their files by themselves.
-        (PackCheck::Presence, _) => Ok(()),
+        // A pacemaker deletes a file that it finds damaged, even if no other pacemaker has a copy.
+        (PackCheck::Presence, _) => runner.packages.check_present(&pack.content).await,
     }
 }
 

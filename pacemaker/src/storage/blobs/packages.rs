@@ -90,6 +90,12 @@ impl Packages {
         self.bytes_from(package, 0).await
     }
 
+    /// Fails unless this disk or a peer has a package. Reads only its beginning.
+    pub(crate) async fn check_present(&self, package: &PackageReference) -> io::Result<()> {
+        let mut bytes = self.bytes(package).await?;
+        bytes.next().await.transpose().map(drop)
+    }
+
     /// Like `bytes`, from an offset on. Unless that is 0, the caller must check the bytes.
     pub(crate) async fn bytes_from(
         &self,
@@ -190,7 +196,30 @@ impl SeenPackages {
 
 #[cfg(test)]
 mod tests {
+    use prometheus_client::metrics::gauge::Gauge;
+
     use super::*;
+    use crate::storage::blobs::fake_http_peer::{FakePeer, PeerBehavior, group, put, store};
+
+    #[tokio::test]
+    async fn package_is_present_only_if_a_pacemaker_has_it() {
+        let (_directory, local_store) = store();
+        let peer = FakePeer::start(PeerBehavior::Well).await;
+        let packages = Packages {
+            fetches: Fetches::new(local_store.clone(), group(&[peer.address]), Gauge::default()),
+            pushes: Pushes::new(local_store.clone(), group(&[peer.address])),
+            in_use: FilesInUse::default(),
+            store: local_store,
+        };
+        let on_peer = put(&peer.store).await;
+        let lost = PackageReference { digest: Digest::of(b"lost"), size: 4 };
+
+        let on_peer_check = packages.check_present(&on_peer).await;
+        let lost_check = packages.check_present(&lost).await;
+
+        assert!(on_peer_check.is_ok(), "{on_peer_check:?}");
+        assert_eq!(lost_check.unwrap_err().to_string(), "no other pacemaker has it");
+    }
 
     #[test]
     fn grace_period_restarts_when_a_package_becomes_unused_again() {
