@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::HashSet;
 
-use self::functions::Functions;
+use self::functions::{Functions, has_query_in_string};
 use self::names::{QualifiedName, plain_name};
 use super::{is_one_of, quote};
 use crate::dump::Decision;
@@ -201,8 +201,7 @@ impl Staging {
         }
 
         self.has_triggers |= is_one_of(head, TRIGGER_STATEMENTS);
-        self.has_reading_views |=
-            head.contains(" VIEW ") && names.iter().any(|name| self.functions.may_read_tables(&name.name));
+        self.has_reading_views |= self.is_reading_view(statement, head, &names);
         let before = self.add_relations(statement, head, &names, &words);
         StagedStatement { before, text: self.rename(statement, &names) }
     }
@@ -213,6 +212,14 @@ impl Staging {
 
     fn is_staged(&self, name: &QualifiedName) -> bool {
         self.relations.contains(&(name.schema.clone(), name.name.clone()))
+    }
+
+    /// True if the statement creates a view that finds tables by their names when it runs.
+    fn is_reading_view(&self, statement: &Statement<'_>, head: &str, names: &[QualifiedName]) -> bool {
+        if !head.starts_with("CREATE ") || !head.contains(" VIEW ") {
+            return false;
+        }
+        has_query_in_string(statement) || names.iter().any(|name| self.functions.may_read_tables(&name.name))
     }
 
     /// True if the statement needs the postponed cleaning, or may create a relation where it cannot be staged.

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::names::QualifiedName;
+use crate::dump::lexer::TokenKind;
 use crate::dump::statement::Statement;
 
 /// A function cannot read a table without one of these words, except through another function.
@@ -34,8 +35,7 @@ impl Functions {
             .iter()
             .any(|prefix| head.starts_with(prefix));
         if is_function && let Some(function) = names.first() {
-            let words = statement.text.split(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_');
-            self.of_dump.entry(function.name.clone()).or_default().extend(words.map(<[u8]>::to_ascii_lowercase));
+            self.of_dump.entry(function.name.clone()).or_default().extend(lowercase_words(statement.text));
         }
     }
 
@@ -53,4 +53,19 @@ impl Functions {
         READING_WORDS.iter().any(|word| words.contains(*word))
             || others.any(|other| words.contains(&other.to_ascii_lowercase()))
     }
+}
+
+/// True if a string in the statement may be a query. Functions such as `crosstab` and `ts_stat` execute their argument.
+pub(super) fn has_query_in_string(statement: &Statement<'_>) -> bool {
+    statement
+        .tokens()
+        .filter(|token| token.kind == TokenKind::String)
+        .flat_map(|token| lowercase_words(&statement.text[token.range]))
+        .any(|word| READING_WORDS.map(<[u8]>::to_vec).contains(&word))
+}
+
+fn lowercase_words(text: &[u8]) -> Vec<Vec<u8>> {
+    text.split(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric() && *byte != b'_')
+        .map(<[u8]>::to_ascii_lowercase)
+        .collect()
 }

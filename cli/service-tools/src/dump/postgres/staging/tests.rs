@@ -76,6 +76,18 @@ fn tables_go_live_before_a_statement_that_could_notice_the_staging() {
 }
 
 #[test]
+fn materialized_view_with_a_query_in_a_string_is_not_filled_from_the_old_tables() {
+    let refreshes_live = |source: &str| {
+        let view = format!("CREATE MATERIALIZED VIEW public.words AS SELECT 'a' FROM {source} WITH NO DATA;");
+        let sql = import(INFO, &format!("{TABLE}{view}\nREFRESH MATERIALIZED VIEW public.words;\n"));
+        sql.lines().next_back().unwrap().starts_with(GO_LIVE)
+    };
+
+    assert!(refreshes_live("ts_stat('SELECT words FROM orders'::text)"));
+    assert!(!refreshes_live("public.orders"));
+}
+
+#[test]
 fn index_on_a_function_that_reads_no_table_is_staged() {
     let function = "CREATE FUNCTION public.twice(int) RETURNS int AS 'SELECT 2 * $1';\n";
 
