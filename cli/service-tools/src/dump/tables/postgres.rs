@@ -3,6 +3,8 @@
 //! An import creates a new table, but views and foreign keys stay attached to the old table. So the dump also defines
 //! them again. `pg_dump` writes every name with its schema, and the first such name in a statement is its subject.
 //!
+//! Views come as late as possible, because an import must put its tables in place before it can replace a view.
+//!
 //! The definitions before the first rows are held in memory, because a sequence or a partition is created before the
 //! statement that names its table.
 
@@ -156,6 +158,10 @@ struct TableSelection {
     indexes: BTreeSet<QualifiedName>,
     /// The views and functions that are defined again.
     dependents: BTreeSet<QualifiedName>,
+    /// The views that have not been written yet.
+    postponed_views: BTreeSet<QualifiedName>,
+    /// The statements of these views, each after a line break.
+    postponed_text: Vec<u8>,
 }
 
 impl TableSelection {
@@ -182,6 +188,34 @@ impl TableSelection {
             }
         }
         Ok(Self { relations, ..Self::default() })
+    }
+
+    /// Like [`Self::select_with_views`], for a statement before the rows. A view is postponed.
+    fn select_definition(&mut self, entry: DumpEntry) -> Option<Vec<u8>> {
+        if !entry.head.starts_with("CREATE VIEW ") {
+            return self.select_with_views(entry);
+        }
+
+        let view = entry.objects.first()?.clone();
+        let text = self.select(entry)?;
+        self.postponed_views.insert(view);
+        self.postponed_text.push(b'\n');
+        self.postponed_text.extend(text);
+        None
+    }
+
+    /// Like [`Self::select`], but puts the postponed views before a statement that may need them.
+    fn select_with_views(&mut self, entry: DumpEntry) -> Option<Vec<u8>> {
+        // A refresh may read a postponed view through another view, which is not in the new dump.
+        let needs_views = entry.head.starts_with("REFRESH ")
+            || entry.objects.iter().any(|object| self.postponed_views.contains(object));
+        let text = self.select(entry)?;
+        if !needs_views {
+            return Some(text);
+        }
+
+        self.postponed_views.clear();
+        Some([std::mem::take(&mut self.postponed_text), vec![b'\n'], text].concat())
     }
 
     /// The text for the new dump. None if the statement is not needed.
@@ -284,7 +318,7 @@ impl<W: Write> Extraction<'_, W> {
             return Ok(());
         };
 
-        let text = selection.select(entry);
+        let text = selection.select_with_views(entry);
         self.is_keeping = text.is_some();
         text.map_or(Ok(()), |text| emit(self.output, &[b"\n", &text]))
     }
@@ -309,7 +343,8 @@ impl<W: Write> Extraction<'_, W> {
 
         let mut selection = TableSelection::new(&self.definitions, self.wanted)?;
         emit(self.output, &[FIRST_LINE])?;
-        for text in std::mem::take(&mut self.definitions).into_iter().filter_map(|entry| selection.select(entry)) {
+        let definitions = std::mem::take(&mut self.definitions);
+        for text in definitions.into_iter().filter_map(|entry| selection.select_definition(entry)) {
             emit(self.output, &[b"\n", &text])?;
         }
         self.selection = Some(selection);
@@ -328,9 +363,10 @@ pub(crate) fn extract(input: impl Read, wanted: &[String], output: &mut impl Wri
         Fragment::Space(_) | Fragment::Comment(_) | Fragment::Command(..) => Ok(()),
     })?;
     extraction.end_definitions()?;
-    emit(extraction.output, &[LAST_LINE])?;
+    let selection = extraction.selection.unwrap_or_default();
+    emit(extraction.output, &[&selection.postponed_text, LAST_LINE])?;
 
-    Ok(extraction.selection.unwrap_or_default().dependents.iter().map(ToString::to_string).collect())
+    Ok(selection.dependents.iter().map(ToString::to_string).collect())
 }
 
 #[cfg(test)]
@@ -388,12 +424,30 @@ COMMENT ON INDEX app.unrelated IS 'slow';
         let sql = extracted(dump, "a").unwrap();
 
         let expected = [
-            "CREATE OR REPLACE VIEW public.v AS SELECT a.id FROM public.a;",
             "ALTER TABLE IF EXISTS \"public\".\"b\" DROP CONSTRAINT IF EXISTS \"known\";",
             "ALTER TABLE IF EXISTS ONLY public.b ADD CONSTRAINT known FOREIGN KEY (a) REFERENCES public.a(id);",
+            "CREATE OR REPLACE VIEW public.v AS SELECT a.id FROM public.a;",
             "-- PostgreSQL database dump complete",
         ];
         assert_eq!(sql.lines().skip(2).collect::<Vec<_>>(), expected);
+    }
+
+    /// F3
+    #[test]
+    fn view_follows_the_rows_and_indexes_unless_a_statement_needs_it() {
+        let view = "CREATE OR REPLACE VIEW public.v AS SELECT a.id FROM public.a;";
+        let dump = "CREATE TABLE public.a (id integer);\nCREATE VIEW public.v AS SELECT a.id FROM public.a;\n\
+            CREATE MATERIALIZED VIEW public.m AS SELECT a.id FROM public.a, public.w WITH NO DATA;\n\
+            COPY public.a (id) FROM stdin;\n1\n\\.\nCREATE INDEX by_id ON public.a (id);\n";
+
+        for last in
+            ["CREATE POLICY p ON public.a USING (id IN (TABLE public.v));", "REFRESH MATERIALIZED VIEW public.m;"]
+        {
+            let sql = extracted(&format!("{dump}{last}\n"), "a").unwrap();
+
+            assert!(sql.contains(&format!("CREATE INDEX by_id ON public.a (id);\n{view}\n{last}")), "{sql}");
+            assert_eq!(sql.matches(view).count(), 1, "{sql}");
+        }
     }
 
     #[test]
