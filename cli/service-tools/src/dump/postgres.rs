@@ -300,6 +300,9 @@ impl Rules for Postgres {
         }
 
         let staged = self.staging.stage(statement, head);
+        if head.starts_with("CREATE FUNCTION ") && self.staging.has_postponed_cleaning() {
+            return Ok(with_staging(staged, statement, staging::create_function));
+        }
         Ok(with_staging(staged, statement, |statement| {
             let text = self
                 .best_effort(statement, head)

@@ -164,6 +164,11 @@ impl Staging {
         Decision::Replace(parts.concat())
     }
 
+    /// True while relations that the dump has dropped still exist, and so may hold on to their functions.
+    pub(super) const fn has_postponed_cleaning(&self) -> bool {
+        self.has_postponed_cleaning
+    }
+
     /// Stages a `COPY`, or a statement that only has data.
     pub(super) fn stage_rows(&mut self, statement: &Statement<'_>) -> StagedStatement {
         if self.phase != StagingPhase::Staging {
@@ -322,6 +327,14 @@ impl Staging {
             .collect();
         (!edits.is_empty()).then(|| statement.replace(&edits))
     }
+}
+
+/// Creates a function, even if a live relation still uses an old function that cannot be replaced in place.
+pub(super) fn create_function(statement: &Statement<'_>) -> Decision {
+    let name = quote(&statement.name(2));
+    let definition = quote(&statement.insert(0, " OR REPLACE"));
+    let parts: [&[u8]; 5] = [b"SELECT pg_temp.pm_create_function(", &name, b", ", &definition, b");"];
+    Decision::Replace(parts.concat())
 }
 
 fn staging_schema(number: usize) -> String {

@@ -28,6 +28,31 @@ CREATE FUNCTION pg_temp.pm_clean_later(statement text) RETURNS void LANGUAGE sql
   INSERT INTO pm_cleaning (statement) VALUES (statement)
 $$;
 
+-- Executes a `CREATE OR REPLACE FUNCTION`, which cannot change a result type or the name of a parameter. The cleaning
+-- could not drop the old function while live relations used it, so the overload that is in the way is moved aside.
+CREATE FUNCTION pg_temp.pm_create_function(name text, definition text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  overload record;
+BEGIN
+  PERFORM pg_temp.pm_replace_function(name);
+  EXECUTE definition;
+EXCEPTION WHEN invalid_function_definition THEN
+  FOR overload IN
+    SELECT p.oid::regprocedure AS signature, pronamespace
+    FROM parse_ident(name) AS parts, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = parts[1] AND proname = parts[2] AND age(p.xmin) > 0
+  LOOP
+    BEGIN
+      PERFORM pg_temp.pm_move('ALTER ROUTINE ' || overload.signature, overload.pronamespace);
+      PERFORM pg_temp.pm_replace_function(name);
+      EXECUTE definition;
+      RETURN;
+    EXCEPTION WHEN invalid_function_definition THEN NULL;
+    END;
+  END LOOP;
+  RAISE;
+END $$;
+
 -- A sequence that belongs to a table moves with it, so sequences come last.
 CREATE FUNCTION pg_temp.pm_exchange() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

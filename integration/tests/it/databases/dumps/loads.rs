@@ -78,6 +78,29 @@ async fn import_lets_the_application_work_and_keeps_its_writes_to_other_tables()
     Ok(())
 }
 
+#[tokio::test]
+async fn import_changes_the_result_type_of_a_function_that_a_live_view_uses() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    let define = |result: &str| {
+        format!(
+            "DROP FUNCTION IF EXISTS total(int) CASCADE;
+             CREATE FUNCTION total(int) RETURNS {result} LANGUAGE sql AS 'SELECT $1::{result}';
+             CREATE VIEW totals AS SELECT total(1);"
+        )
+    };
+    psql(&server, SHOP, &define("bigint")).await?;
+    let databases = Databases::new("pgsql", &server);
+    let dump = databases.client(&["export"], b"").await?;
+    psql(&server, SHOP, &define("int")).await?;
+    psql(&server, SHOP, "CREATE FUNCTION total(text) RETURNS text LANGUAGE sql AS 'SELECT $1';").await?;
+
+    databases.client(&["import"], &dump).await?;
+
+    let result = psql(&server, SHOP, "SELECT pg_typeof(total) || total('!'::text) FROM totals").await?;
+    assert_eq!(result, "bigint!\n");
+    Ok(())
+}
+
 /// F4
 #[tokio::test]
 async fn restore_of_large_tables_has_all_indexes_constraints_and_statistics() -> Result<()> {
