@@ -381,12 +381,13 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
     let backup = databases.client(&["backup"], b"").await?;
     let of_backup = databases.client(&["export", "--table=prices", "--from-input"], &backup).await?;
     let of_database = databases.client(&["export", "--table=prices"], b"").await?;
-    mysql("app", "DELETE FROM shop.notes").await?;
+    mysql(&server, "app", "DELETE FROM shop.notes").await?;
     for dump in [of_backup, of_database] {
-        mysql("app", "DROP TABLE shop.prices").await?;
+        mysql(&server, "app", "DROP TABLE shop.prices").await?;
         databases.client(&["import"], &dump).await?;
 
-        let rows = mysql("app", "SELECT price, (SELECT COUNT(*) FROM shop.notes) AS notes FROM shop.prices").await?;
+        let rows =
+            mysql(&server, "app", "SELECT price, (SELECT COUNT(*) FROM shop.notes) AS notes FROM shop.prices").await?;
         assert_eq!(String::from_utf8(rows)?, "price\tnotes\n2\t0\n");
     }
     Ok(())

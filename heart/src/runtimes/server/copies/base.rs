@@ -148,7 +148,7 @@ fn replay(program: &Path, mut spec: SideServerSpec<'_>, reached: Option<u64>, ti
     let stop = stop_position(program, data, time, reached)?
         .ok_or_else(|| io::Error::other("the log ends before that time"))?;
 
-        // A clone replays everything after the last checkpoint anyway, so only a new checkpoint makes a replay useful.
+    // A clone replays everything after the last checkpoint anyway, so only a new checkpoint makes a replay useful.
     if reached.is_none_or(|reached| stop.last_checkpoint > reached) {
         spec.settings = begin_replay(data, ReplayTarget::Position(stop.position), "shutdown")?;
         spec.settings.push(UNFLUSHED.to_owned());
