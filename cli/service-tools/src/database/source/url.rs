@@ -27,6 +27,12 @@ impl SourceUrl {
         let (_, rest) = text.split_once("://").filter(|(scheme, _)| schemes.contains(scheme)).ok_or_else(malformed)?;
         // Providers do not always encode the special characters of a password.
         let (account, rest) = rest.rsplit_once('@').ok_or_else(malformed)?;
+        // This `@` may be in a parameter. The password would then go to the wrong host.
+        if account.split_once('@').is_some_and(|(_, after)| after.contains('?') && after.contains('=')) {
+            return Err(
+                source_error("the URL has more than one `@`").next("write all but the one before the host as `%40`")
+            );
+        }
         let (user, password) = account.split_once(':').unwrap_or((account, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (address, database) = rest.split_once('/').ok_or_else(malformed)?;
@@ -102,6 +108,7 @@ mod tests {
             "mysql://app:sesame@host/--help",
             "mysql://app:sesame@%2Frun/shop",
             "mysql://app:x@host/shop?sesame",
+            "mysql://app:sesame@host/shop?ssl-ca=/a@b/c",
         ] {
             let error = SourceUrl::parse(text, "mysql").err().unwrap();
 
