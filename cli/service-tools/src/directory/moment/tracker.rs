@@ -241,16 +241,16 @@ impl Tracker {
         let mut entries: Vec<Entry> = Vec::new();
         while let Some((path, name, metadata)) = pending.pop() {
             let visited = metadata.and_then(|metadata| {
+                // A directory that cannot be read gets no entry, because it would come back empty.
+                let children = metadata.is_dir().then(|| fs::read_dir(&path)).transpose()?;
                 if !metadata.file_type().is_socket() {
                     entries.push(self.visit_listed(&path, &name, &metadata, write)?);
                 }
-                if metadata.is_dir() {
-                    for child in fs::read_dir(&path)? {
-                        let child = child?;
-                        let child_name = name.join(child.file_name());
-                        if !self.excluded.contains(&child_name) {
-                            pending.push((child.path(), child_name, child.metadata()));
-                        }
+                for child in children.into_iter().flatten() {
+                    let child = child?;
+                    let child_name = name.join(child.file_name());
+                    if !self.excluded.contains(&child_name) {
+                        pending.push((child.path(), child_name, child.metadata()));
                     }
                 }
                 Ok(())

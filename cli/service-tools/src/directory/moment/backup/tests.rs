@@ -92,7 +92,7 @@ fn decode(pack: &[u8], position: u64, length: u64) -> Vec<u8> {
 
 #[test]
 fn second_backup_has_only_the_changed_blocks() {
-    let mut series = Series::new(r"for name in a b c d $'odd\n\xff%41'; do head -c 1M /dev/urandom >$name; done");
+    let mut series = Series::new(r#"for name in a b c d $'odd\n\xff%41'; do head -c 1M /dev/urandom >"$name"; done"#);
     let first = series.back_up_exactly();
 
     let unchanged = series.back_up_exactly();
