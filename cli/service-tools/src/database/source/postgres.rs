@@ -32,8 +32,9 @@ const READERS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PSQL: &[&str] = &["psql", "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1"];
 /// Begins a transaction that cannot write, that no timeout of the account ends, and from which no policy hides rows.
+/// It keeps the account's search path: to plan a count, the server reads the functions of the table's indexes.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
-    SET LOCAL search_path = pg_catalog; SET LOCAL row_security = off; SET LOCAL lock_timeout = '60s'; \
+    SET LOCAL row_security = off; SET LOCAL lock_timeout = '60s'; \
     SELECT json_build_array(current_setting('server_version_num')::int / 10000, pg_export_snapshot(), \
     txid_current_snapshot()::text) \
     FROM (SELECT count(set_config(name, '0', true)) FROM pg_settings \
