@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use common::application::Limits;
 use nix::mount::{MsFlags, mount};
@@ -122,8 +122,11 @@ impl Group {
     pub(crate) fn create(&self, limits: &Limits) -> io::Result<()> {
         for path in self.places.values() {
             match fs::create_dir(path) {
-                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-                _ => {}
+                // An earlier run with the same name has left it. With its old time, a sweep would remove it.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    File::open(path)?.set_modified(SystemTime::now())?;
+                }
+                created => created?,
             }
             // Programs size their heaps by the limits in there, which the umask of the service would hide.
             fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
@@ -295,6 +298,23 @@ fn settings(version: u32, limits: &Limits) -> Vec<Setting> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn leftover_group_that_is_used_again_is_not_swept() {
+        let parent = tempfile::tempdir().unwrap();
+        let serving = BTreeMap::from([("pids".to_owned(), parent.path().to_owned())]);
+        let groups = Groups { serving, background: BTreeMap::new() };
+        for run in ["4.1", "5.1"] {
+            fs::create_dir(parent.path().join(run)).unwrap();
+            File::open(parent.path().join(run)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+
+        groups.group(Priority::Serving, "4.1").create(&Limits::default()).unwrap();
+        groups.sweep();
+
+        assert!(parent.path().join("4.1").exists());
+        assert!(!parent.path().join("5.1").exists());
+    }
 
     #[test]
     fn limits_are_written_in_the_format_of_each_cgroup_version() {
