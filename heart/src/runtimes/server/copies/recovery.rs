@@ -136,7 +136,7 @@ fn hand_over(access: &ServerAccess<'_>, recovery: &Recovery) -> io::Result<()> {
     let with_names = |script: &str| format!("\\set original {}\n\\set owner {owner}\n{script}", recovery.original);
     access.script("postgres", &with_names(&format!("{RENAME_SCRIPT}{LOCK_OUT_SCRIPT}")))?;
 
-    let databases = [owner.as_str(), "template1", "postgres"];
+    let databases = &access.rows("postgres", "SELECT datname FROM pg_database WHERE datallowconn;")?;
     if recovery.recipient != Recipient::Original {
         for database in databases {
             access.script(database, &with_names(&format!("{DROP_SUBSCRIPTIONS_SCRIPT}{DISOWN_SCRIPT}")))?;
