@@ -6,7 +6,7 @@ workflow:
     - if: $CI_PIPELINE_SOURCE == "schedule"
 
 default:
-  image: rust:1.95-bookworm
+  image: rust:1.100-bookworm
 
 build:
   stage: build

@@ -16,7 +16,7 @@ jobs:
         command: [scripts/check --all, scripts/test --soak]
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

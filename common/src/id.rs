@@ -216,18 +216,14 @@ checked_name!(
     CronName,
     "cron name",
     "one line of at most 256 bytes that is not blank and has no control characters",
-    |text| !text.trim().is_empty()
-        && text.len() <= CRON_NAME_MAX_BYTES
-        && !text.chars().any(char::is_control)
+    |text| !text.trim().is_empty() && text.len() <= CRON_NAME_MAX_BYTES && !text.chars().any(char::is_control)
 );
 checked_name!(
     /// The name of a service within an application.
     ServiceName,
     "service name",
     "letters, digits, dots, hyphens and underscores, at most 128 characters",
-    |text| !text.is_empty()
-        && text.len() <= 128
-        && is_alphanumeric_or(text, "-._")
+    |text| !text.is_empty() && text.len() <= 128 && is_alphanumeric_or(text, "-._")
 );
 checked_name!(
     /// The dotted name of a plugin, such as `paasmaker.runtime.shell`.
@@ -236,9 +232,7 @@ checked_name!(
     "lower-case letters, digits, dots, hyphens and underscores, at most 128 characters",
     |text| !text.is_empty()
         && text.len() <= 128
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._".contains(&byte))
+        && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._".contains(&byte))
 );
 checked_name!(
     /// A hostname or a wildcard (`*.example.com`), lower case, without a trailing dot.

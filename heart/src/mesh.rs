@@ -5,7 +5,6 @@
 mod process;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -85,7 +84,7 @@ impl TunnelKeeper {
     ///
     /// # Errors
     /// None: failures are reported to the cluster.
-    pub async fn follow(mut self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
+    pub async fn follow(mut self, client: Client, shutdown: CancellationToken) -> Result<(), !> {
         let meshes = watch::Sender::new(self.dialer.mesh());
         let statuses = watch::Sender::default();
         let reporting = report(&client, self.node, statuses.subscribe());

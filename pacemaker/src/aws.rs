@@ -69,11 +69,11 @@ pub(crate) fn texts(document: &str, element: &str) -> Vec<String> {
     // Stops at the first error in the document.
     while let Ok(event) = reader.read_event() {
         match event {
-            Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
+            Event::Start(start) if start.local_name().as_ref() == element => {
                 let Ok(text) = reader.read_text(start.name()) else {
                     break;
                 };
-                let text = text.xml10_content().unwrap_or_default();
+                let text = text.xml10_content();
                 let text = quick_xml::escape::unescape(&text).map(|text| text.into_owned());
                 contents.extend(text);
             }

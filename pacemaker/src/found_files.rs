@@ -25,7 +25,7 @@ impl Duty for NightlyKeeping {
     const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Option<ApplicationId>)> {
-        let utc_offset = jiff::Zoned::now().offset().seconds();
+        let utc_offset = jiff::ZonedDateTime::now().offset().seconds();
         due_tonight(state, self.0.replica.now(), utc_offset).into_iter().map(|id| (id, Some(id))).collect()
     }
 

@@ -8,7 +8,6 @@
 //! ```
 //! Listeners use all addresses, so they need no update.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ struct AddressCheck {
 
 impl AddressWatcher {
     /// Checks the machine's address until the shutdown.
-    pub(crate) async fn follow(mut self) -> Result<(), Infallible> {
+    pub(crate) async fn follow(mut self) -> Result<(), !> {
         let shutdown = self.membership.shutdown.clone();
         shutdown.run_until_cancelled(self.poll_loop()).await;
         Ok(())

@@ -3,8 +3,6 @@
 //! The difference is measured periodically, for the machine's metrics and for `pm cluster status`. It never adjusts
 //! the clock: that is NTP's task.
 
-use std::convert::Infallible;
-
 use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL};
 use common::time::Timestamp;
 use host::error_chain;
@@ -26,7 +24,7 @@ pub(crate) struct ClockDifference {
 
 impl ClockDifference {
     /// Measures the difference periodically until `shutdown`.
-    pub(crate) async fn follow(self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
+    pub(crate) async fn follow(self, client: Client, shutdown: CancellationToken) -> Result<(), !> {
         let mut interval = host::ticker(CLOCK_INTERVAL.duration());
         while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
             if let Some(ahead_ms) = shutdown.run_until_cancelled(self.compare(&client)).await {

@@ -11,7 +11,6 @@ mod machine;
 mod readers;
 mod statistics;
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,7 +161,7 @@ impl Port {
         listener: TcpListener,
         machine: Machine,
         shutdown: CancellationToken,
-    ) -> Result<(), Infallible> {
+    ) -> Result<(), !> {
         let Machine { tls, pacemakers, data, statistics, gate } = machine;
         let readers = Readers::new(pacemakers, tls.clone());
         let node_tls = tls.clone();

@@ -2,7 +2,6 @@
 //!
 //! Serving requests needs none of this: if no pacemaker responds, the roles keep what they have.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +53,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// Registers the node at the start, and again whenever its description changes.
-    pub(crate) async fn describe(self) -> Result<(), Infallible> {
+    pub(crate) async fn describe(self) -> Result<(), !> {
         let mut changes = self.description.subscribe();
         let registration = async {
             loop {
@@ -74,7 +73,7 @@ impl Membership {
         self,
         settings: heart::config::SandboxSettings,
         heart_directory: PathBuf,
-    ) -> Result<(), Infallible> {
+    ) -> Result<(), !> {
         let mut current_runtimes = self.description.borrow().runtimes.clone();
         while let Some(new_runtimes) = self
             .shutdown
@@ -132,7 +131,7 @@ impl Membership {
     }
 
     /// Follows the pacemakers' addresses, and saves them for the next start.
-    pub(crate) async fn follow_pacemakers(self) -> Result<(), Infallible> {
+    pub(crate) async fn follow_pacemakers(self) -> Result<(), !> {
         let mut next_update = Instant::now();
         loop {
             tokio::select! {
@@ -191,7 +190,7 @@ impl Membership {
     }
 
     /// Renews the certificate some time after half of its life.
-    pub(crate) async fn renew(self) -> Result<(), Infallible> {
+    pub(crate) async fn renew(self) -> Result<(), !> {
         let mut interval = host::aligned_ticker(RENEWAL_POLL_INTERVAL);
         let mut not_before = Instant::now();
         let mut failures = 0;

@@ -12,7 +12,6 @@ mod minutes;
 mod seconds;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +70,7 @@ impl Statistics {
     }
 
     /// Collects statistics until the shutdown.
-    pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), Infallible> {
+    pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), !> {
         let mut collector = StatisticsCollector::new(self);
         let mut last_tick = Instant::now();
         loop {

@@ -347,7 +347,7 @@ mod tests {
     const PANIC_MESSAGE: &str = "a role has a fault";
 
     /// An extra role, for the `pm dev` that a test runs.
-    pub(super) fn panic() -> impl Future<Output = Result<(), std::convert::Infallible>> {
+    pub(super) fn panic() -> impl Future<Output = Result<(), !>> {
         std::future::poll_fn(|_| panic!("{PANIC_MESSAGE}"))
     }
 

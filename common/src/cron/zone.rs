@@ -89,7 +89,8 @@ impl Zone {
     }
 
     fn local(&self, time: Timestamp, format: &str) -> String {
-        let zoned = self.time_zone.as_ref().and_then(|time_zone| Some(instant(time)?.to_zoned(time_zone.clone())));
+        let zoned =
+            self.time_zone.as_ref().and_then(|time_zone| Some(instant(time)?.to_zoned_datetime(time_zone.clone())));
         zoned.map_or_else(|| time.to_string(), |zoned| zoned.strftime(format).to_string())
     }
 

@@ -37,13 +37,12 @@ pub(super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>>
 }
 
 fn read(text: &str, mut builder: Builder<'_>) -> Option<Rc<Node>> {
-    let mut options = granit_parser::options! {
+    let options = granit_parser::options! {
         emit_comments: false,
         // One more than our limit, so that ours is reached first and named in the message.
         flow_nesting_limit: DEPTH_MAX.saturating_add(1),
         block_nesting_limit: DEPTH_MAX.saturating_add(1),
     };
-    options.set_emit_comments(false);
 
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
@@ -176,8 +175,8 @@ impl<'faults> Builder<'faults> {
 
     fn handle_event(&mut self, event: Event<'_>, position: Position) -> Result<(), FatalFault> {
         match event {
-            Event::DocumentStart(..) => self.start_document(position),
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::DocumentStart { .. } => self.start_document(position),
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 let (tag, merge_tag) = self.read_tags(tag.as_deref(), position);
                 if anchor != 0 {
                     self.unused_anchors.insert(anchor, UnusedAnchor { position, path: self.path() });
@@ -190,20 +189,26 @@ impl<'faults> Builder<'faults> {
                 self.insert_new(Node { position, merge_tag, content, cost }, anchor);
                 Ok(())
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 let (_, merge_tag) = self.read_tags(tag.as_deref(), position);
                 self.push(position, anchor, merge_tag, OpenCollection::List(Vec::new()))
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 let (_, merge_tag) = self.read_tags(tag.as_deref(), position);
                 let collection =
                     OpenCollection::Map { entries: Vec::new(), lines: BTreeMap::new(), key: None, merges: Vec::new() };
                 self.push(position, anchor, merge_tag, collection)
             }
-            Event::SequenceEnd | Event::MappingEnd => self.pop(),
-            Event::Alias(anchor) => self.resolve_alias(anchor, position),
-            // The wildcard is for disabled events, and for events that later releases of the parser may add.
-            Event::StreamStart | Event::StreamEnd | Event::DocumentEnd | _ => Ok(()),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.pop(),
+            Event::Alias { anchor_id: anchor, .. } => self.resolve_alias(anchor, position),
+            // The wildcard is for events that later releases of the parser may add.
+            Event::StreamStart { .. }
+            | Event::StreamEnd { .. }
+            | Event::DocumentEnd { .. }
+            | Event::Anchor { .. }
+            | Event::UnresolvedAlias { .. }
+            | Event::Comment { .. }
+            | _ => Ok(()),
         }
     }
 

@@ -214,7 +214,7 @@ impl Tool {
             return false;
         };
 
-        let end = date(next.end_year, next.end_month, 1).last_of_month().to_zoned(TimeZone::UTC);
+        let end = date(next.end_year, next.end_month, 1).last_of_month().to_zoned_datetime(TimeZone::UTC);
         let has_passed = end.is_ok_and(|end| i128::from(end.timestamp().as_millisecond()) < i128::from(now.0));
         let is_long_term = range::numbers(next.series) == series;
         !is_long_term || has_passed

@@ -26,7 +26,6 @@ mod uploads;
 mod visitor;
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -418,7 +417,7 @@ fn serve_connection(
         async move {
             let mut response = pages.respond(request, client).await;
             uploads::confine(&mut response);
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         }
     });
     let connection = http1::Builder::new()

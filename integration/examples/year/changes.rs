@@ -58,7 +58,7 @@ impl Drop for Changes {
 }
 
 async fn run(logins: PathBuf, waits: Arc<Mutex<Waits>>) {
-    for number in 1_u64.. {
+    for number in 1..u64::MAX {
         let name = format!("change-{number}");
         for verb in ["create", "delete"] {
             locked(&waits).started = Some(Instant::now());

@@ -1,7 +1,6 @@
 //! Calls the API in this process on behalf of a visitor: with their token and rights, so that the audit log names
 //! them.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -179,9 +178,9 @@ pub(crate) struct LogPart {
 }
 
 impl FromRequestParts<Arc<Console>> for Visitor {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Self, !> {
         let token = session::token_of(&parts.headers);
         let mut headers = parts.headers.clone();
         for name in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, TRANSFER_ENCODING, UPGRADE] {

@@ -21,7 +21,7 @@ use common::id::{ApplicationId, JobId};
 use common::manifest::Fault;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -83,7 +83,7 @@ pub(crate) fn bytes_of(content: impl Into<Bytes>) -> ByteStream {
 }
 
 /// A form that runs commands. It keeps its input, and shows the outcome of the commands below its fields.
-pub(crate) fn command_form(path: &str, content: &Markup) -> Markup {
+pub(crate) fn command_form(path: &str, content: &Html) -> Html {
     html! {
         form .fields .across method="post" action=(path) data-command {
             (content)
@@ -134,7 +134,7 @@ pub(crate) enum Outcome {
     /// The path of the next page.
     Redirect(String),
     /// The part to show in the form.
-    Show(Markup),
+    Show(Html),
 }
 
 /// An error of `pm`.
@@ -161,9 +161,9 @@ impl From<Refusal> for CommandFailure {
     }
 }
 
-impl Render for CommandFailure {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for CommandFailure {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             section .trouble role="alert" {
                 h2 { (advice(&self.why, None)) }
                 (cause(&self.output))
@@ -177,7 +177,7 @@ impl Render for CommandFailure {
                 @if let Some(next) = &self.next { p { (advice(next, None)) } }
                 (tail(&self.output))
             }
-        }
+        });
     }
 }
 
@@ -202,7 +202,7 @@ pub(crate) fn respond(
         let message = match shutdown.run_until_cancelled(work).await {
             Some(Ok(Outcome::Redirect(path))) => json!({ "go": path }),
             Some(Ok(Outcome::Show(part))) => json!({ "show": part.into_string() }),
-            Some(Err(failure)) => json!({ "show": failure.render().into_string() }),
+            Some(Err(failure)) => json!({ "show": failure.to_html().into_string() }),
             None => return,
         };
         // This fails if the browser has left.

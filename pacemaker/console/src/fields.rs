@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use crate::api_calls::{PageResult, Refusal};
 use crate::icons::icon;
-use crate::page::confirmation;
+use crate::page::{confirmation, is_blank};
 
 /// A labeled field of a form.
 #[derive(Clone, Debug, Default)]
@@ -76,8 +76,8 @@ impl<'a> Field<'a> {
     }
 }
 
-impl Render for Field<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Field<'_> {
+    fn append_html_to(&self, output: &mut Output) {
         let Self { label, name, control, value, placeholder, hint, is_required } = self;
         let placeholder = Some(placeholder).filter(|text| !text.is_empty());
         let input = |kind: &str| {
@@ -88,7 +88,7 @@ impl Render for Field<'_> {
             }
         };
 
-        html! {
+        output.push(html! {
             div .field {
                 @if let Control::Checkbox = control {
                     label .check { input type="checkbox" name=(name) value="yes" checked[!value.is_empty()]; (label) }
@@ -112,12 +112,12 @@ impl Render for Field<'_> {
                 }
                 @if !hint.is_empty() { small { (hint) } }
             }
-        }
+        });
     }
 }
 
 /// A form with these fields and one button.
-pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Markup {
+pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Html {
     html! {
         form .fields .across method="post" action=(path) {
             @for field in fields { (field) }
@@ -127,7 +127,7 @@ pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Mar
 }
 
 /// A small button that sends fixed values, after asking the question unless that is empty.
-pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, &str)]) -> Markup {
+pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, &str)]) -> Html {
     html! {
         form method="post" action=(path) {
             @if !question.is_empty() { (confirmation(question)) }
@@ -138,14 +138,14 @@ pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, 
 }
 
 /// Like [`action`], for a change whose comparison is always shown first, under a title.
-pub(crate) fn reviewed_action(path: &str, button: &str, title: &str, values: &[(&str, &str)]) -> Markup {
+pub(crate) fn reviewed_action(path: &str, button: &str, title: &str, values: &[(&str, &str)]) -> Html {
     action(path, button, "", &[values, &[("review", title)]].concat())
 }
 
 /// A button that opens a list of rarer actions on the named thing.
-pub(crate) fn menu(subject: &str, items: &Markup) -> Markup {
+pub(crate) fn menu(subject: &str, items: &Html) -> Html {
     html! {
-        @if !items.0.is_empty() {
+        @if !is_blank(items) {
             details .menu name="menu" {
                 summary aria-label={ "Actions for " (subject) } { (icon("more")) }
                 div { (items) }
@@ -155,12 +155,12 @@ pub(crate) fn menu(subject: &str, items: &Markup) -> Markup {
 }
 
 /// The notice of a page without content, which says what would be there.
-pub(crate) fn empty_state(symbol: &str, title: &str, text: &Markup) -> Markup {
+pub(crate) fn empty_state(symbol: &str, title: &str, text: &Html) -> Html {
     html! { div .empty { (icon(symbol)) h2 { (title) } p { (text) } } }
 }
 
 /// A table with a last column for buttons, or a sentence if it has no rows.
-pub(crate) fn table(headings: &[&str], rows: &[Markup], empty: &str) -> Markup {
+pub(crate) fn table(headings: &[&str], rows: &[Html], empty: &str) -> Html {
     html! {
         @if rows.is_empty() {
             p .empty { (empty) }

@@ -14,7 +14,7 @@ use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationId, InstanceId};
 use host::Backoff;
 use http::HeaderMap;
-use maud::Markup;
+use maud::Html;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -258,14 +258,11 @@ async fn keep_reading(mut reader: Reader, instance: InstanceId, chunks: mpsc::Se
 }
 
 /// Sends lines; false if the browser has disconnected.
-async fn send(sender: &mpsc::Sender<Event>, lines: &[Markup], until: &str) -> bool {
+async fn send(sender: &mpsc::Sender<Event>, lines: &[Html], until: &str) -> bool {
     if lines.is_empty() {
         return !sender.is_closed();
     }
-    let mut text = String::new();
-    for line in lines {
-        text.push_str(&line.0);
-    }
+    let text = maud::html! { @for line in lines { (line) } }.into_string();
     let event = Event::default().event("lines").id(until).data(text);
     sender.send(event).await.is_ok()
 }

@@ -4,7 +4,7 @@ use common::api::disks::LOW_FREE_BYTES;
 use common::api::statistics::NodeSeries;
 use common::assignment::DISK_RESERVE_BYTES;
 use common::size::ByteSize;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::labels::{Tone, state};
 
@@ -28,12 +28,12 @@ impl<'a> FullDisk<'a> {
     }
 
     /// The mark next to the node's state.
-    pub(crate) fn mark(&self) -> Markup {
+    pub(crate) fn mark(&self) -> Html {
         state(Tone::Bad, &format!("disk {}", self.fill()))
     }
 
     /// The box at the top of the Storage page.
-    pub(crate) fn warning(&self) -> Markup {
+    pub(crate) fn warning(&self) -> Html {
         let series = self.series;
         html! {
             section .trouble {

@@ -4,7 +4,7 @@ use common::api::statistics::Point;
 use common::id::{NodeId, VersionNumber};
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const WIDTH: u64 = 600;
 const HEIGHT: u64 = 100;
@@ -52,7 +52,7 @@ pub(crate) struct TimeAxis {
 }
 
 impl TimeAxis {
-    fn marks(&self) -> Markup {
+    fn marks(&self) -> Html {
         html! {
             @for (at, number) in self.releases.iter().filter(|(at, _)| *at >= self.from) {
                 @let x = (at.since(self.from).0.saturating_mul(WIDTH) / self.length.0.max(1)).min(WIDTH);
@@ -95,7 +95,7 @@ impl Unit {
 }
 
 /// A graph with its title, latest values and axes.
-pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) -> Markup {
+pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) -> Html {
     let format_value = unit.format;
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
     let highest = values().copied().max();
@@ -128,14 +128,14 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
 }
 
 /// A graph without labels, for a table row.
-pub(crate) fn sparkline(values: &[Option<u64>], label: &str) -> Markup {
+pub(crate) fn sparkline(values: &[Option<u64>], label: &str) -> Html {
     let values = fitted(values, Option::is_some).to_vec();
     let highest = values.iter().flatten().copied().max().unwrap_or(0);
     let lines = [Line { name: "", class: "first", values }];
     html! { span .spark title=(label) { (drawing(&lines, highest, &html! {})) } }
 }
 
-fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
+fn drawing(lines: &[Line], highest: u64, marks: &Html) -> Html {
     let rises_above_zero = |line: &Line| line.values.iter().flatten().any(|value| *value > 0);
 
     html! {

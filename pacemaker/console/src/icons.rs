@@ -2,7 +2,7 @@
 
 use common::api::VersionView;
 use common::api::applications::ServiceView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The names that share a drawing, and its path.
 #[rustfmt::skip]
@@ -42,12 +42,12 @@ fn find(name: &str) -> Option<&'static str> {
 }
 
 /// The icon with this name, or else the icon of a process.
-pub(crate) fn icon(name: &str) -> Markup {
+pub(crate) fn icon(name: &str) -> Html {
     html! { svg .icon viewBox="0 0 24 24" aria-hidden="true" { path d=(find(name).unwrap_or(ICONS[0].1)) {} } }
 }
 
 /// The icon for the recipe, the image or the language of a release.
-pub(crate) fn release_icon(release: Option<&VersionView>) -> Markup {
+pub(crate) fn release_icon(release: Option<&VersionView>) -> Html {
     let names = release.into_iter().flat_map(|release| {
         let recipe = release.recipe.iter().map(|recipe| recipe.name.as_str());
         let image = release.instance_types.iter().any(|spec| spec.image.is_some()).then_some("image");
@@ -60,7 +60,7 @@ pub(crate) fn release_icon(release: Option<&VersionView>) -> Markup {
 }
 
 /// The icon for the kind of a service.
-pub(crate) fn service_icon(service: &ServiceView) -> Markup {
+pub(crate) fn service_icon(service: &ServiceView) -> Html {
     let kind = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
     icon(kind.rsplit('.').next().unwrap_or_default())
 }

@@ -4,7 +4,7 @@ use common::api::logs::LogLine;
 use common::error_line::is_error;
 use common::id::{InstanceId, InstanceTypeName};
 use common::log_lines::LineSplitter;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::api_calls::LogPart;
 use crate::output::readable;
@@ -58,7 +58,7 @@ impl InstanceLines {
 }
 
 /// A line of the page. The script converts its time to the browser's time zone.
-pub(crate) fn show(line: &LogLine) -> Markup {
+pub(crate) fn show(line: &LogLine) -> Html {
     let position = line.instance.zip(line.offset);
     let id = position.map(|(instance, offset)| format!("line-{instance}-{offset}"));
     let link = match &line.request {

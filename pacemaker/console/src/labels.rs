@@ -7,7 +7,7 @@ use common::api::{ApplicationView, InstanceTypeView, InstanceView, VersionView};
 use common::id::NodeId;
 use common::instance::InstanceState;
 use common::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 /// The color and shape of a state's mark; the label next to it says the same.
@@ -38,12 +38,12 @@ impl Tone {
 }
 
 /// The label of a state, with its mark.
-pub(crate) fn state(tone: Tone, label: &str) -> Markup {
+pub(crate) fn state(tone: Tone, label: &str) -> Html {
     html! { span .state .(tone.class()) { (capitalized(label)) } }
 }
 
 /// The state of an application's proofs of recovery, with its mark.
-pub(crate) fn proof_state(status: ProofStatus) -> Markup {
+pub(crate) fn proof_state(status: ProofStatus) -> Html {
     let tone = match status {
         ProofStatus::Proven => Tone::Good,
         ProofStatus::Failed => Tone::Bad,
@@ -61,7 +61,7 @@ pub(crate) fn capitalized(text: &str) -> String {
 }
 
 /// A hostname or URL that wraps after its dots, and so not inside a word or a port.
-pub(crate) fn wrapping(name: &str) -> Markup {
+pub(crate) fn wrapping(name: &str) -> Html {
     html! { @for part in name.split_inclusive('.') { (part) @if part.ends_with('.') { wbr; } } }
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn count_running(instance_type: &InstanceTypeView) -> u32 {
 }
 
 /// The state of the instances of a type, such as "2 of 3 running".
-pub(crate) fn type_state(instance_type: &InstanceTypeView) -> Markup {
+pub(crate) fn type_state(instance_type: &InstanceTypeView) -> Html {
     let instances = &instance_type.instances;
     if !instances.is_empty() && instances.iter().all(|instance| instance.is_completed) {
         return state(Tone::Off, "Completed");
@@ -147,7 +147,7 @@ pub(crate) fn type_state(instance_type: &InstanceTypeView) -> Markup {
 }
 
 /// A time, which the script replaces with "3 minutes ago".
-pub(crate) fn time(at: Timestamp) -> Markup {
+pub(crate) fn time(at: Timestamp) -> Html {
     let text = at.to_string();
     let plain = text.get(..16).unwrap_or(&text).replace('T', " ");
     html! { time datetime=(text) { (plain) " UTC" } }
@@ -179,7 +179,7 @@ pub(crate) fn node_name(id: NodeId, name: &str) -> String {
 }
 
 /// Names the nodes whose figures are missing.
-pub(crate) fn missing(silent: &[NodeId]) -> Markup {
+pub(crate) fn missing(silent: &[NodeId]) -> Html {
     let names: Vec<String> = silent.iter().map(ToString::to_string).collect();
     html! {
         @match names.as_slice() {
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn hostname_wraps_only_after_its_dots() {
-        assert_eq!(wrapping("a.b.test:80").0, "a.<wbr>b.<wbr>test:80");
+        assert_eq!(wrapping("a.b.test:80").into_string(), "a.<wbr>b.<wbr>test:80");
     }
 
     #[test]

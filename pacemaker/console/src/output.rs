@@ -4,7 +4,7 @@ use anstream::adapter::strip_str;
 use common::api::logs::LogTimes;
 use common::error_line::{error_line, is_error};
 use common::log_lines::{LineSplitter, RawLine};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Splits the output of a job or cron into lines.
 #[derive(Debug, Default)]
@@ -12,7 +12,7 @@ pub(crate) struct Lines(LineSplitter);
 
 impl Lines {
     /// Adds bytes, and returns the lines that are complete.
-    pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<Markup> {
+    pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<Html> {
         let lines = self.0.push(bytes, 0, &LogTimes::default());
         lines.iter().map(show).collect()
     }
@@ -23,16 +23,16 @@ impl Lines {
     }
 
     /// The incomplete last line, once the log has ended.
-    pub(crate) fn finish(&mut self) -> Vec<Markup> {
+    pub(crate) fn finish(&mut self) -> Vec<Html> {
         self.0.take_partial().iter().map(show).collect()
     }
 }
 
-fn show(line: &RawLine) -> Markup {
+fn show(line: &RawLine) -> Html {
     show_text(&String::from_utf8_lossy(&line.bytes))
 }
 
-fn show_text(line: &str) -> Markup {
+fn show_text(line: &str) -> Html {
     let text = readable(line);
     html! { div class=[is_error(&text).then_some("error")] { (text) "\n" } }
 }
@@ -46,13 +46,13 @@ pub(crate) fn readable(line: &str) -> String {
 }
 
 /// The line of a failed program's output that says what went wrong; empty if there is none.
-pub(crate) fn cause(output: &str) -> Markup {
+pub(crate) fn cause(output: &str) -> Html {
     let line = error_line(&strip_str(output).to_string());
     html! { @if let Some(line) = line { code .cause { (readable(&line)) } } }
 }
 
 /// The stored end of a failed program's output, as a whole: its error may come before a long stack.
-pub(crate) fn tail(output: &str) -> Markup {
+pub(crate) fn tail(output: &str) -> Html {
     html! {
         @if !output.trim().is_empty() {
             pre .log tabindex="0" { div { @for line in output.trim_end().lines() { (show_text(line)) } } }
@@ -61,7 +61,7 @@ pub(crate) fn tail(output: &str) -> Markup {
 }
 
 /// A log with these lines, which receives more from `url`.
-pub(crate) fn viewer(lines: &[Markup], url: Option<&str>, empty: &str) -> Markup {
+pub(crate) fn viewer(lines: &[Html], url: Option<&str>, empty: &str) -> Html {
     html! {
         div .log-frame {
             pre .log tabindex="0" role="log" aria-live="off" aria-label="Output" data-follow=[url] {
@@ -76,7 +76,7 @@ pub(crate) fn viewer(lines: &[Markup], url: Option<&str>, empty: &str) -> Markup
 mod tests {
     use super::*;
 
-    fn text(lines: &[Markup]) -> String {
+    fn text(lines: &[Html]) -> String {
         lines.iter().map(|line| line.clone().into_string()).collect()
     }
 

@@ -8,7 +8,7 @@ mod text;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Query};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{self, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get};
 use common::api::Problem;
 use common::api::account::SECOND_FACTOR_REQUIRED;
@@ -16,7 +16,7 @@ use common::rights::UserRole;
 use futures_util::future::BoxFuture;
 use http::header::HeaderMap;
 use http::{StatusCode, Uri};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path};
@@ -40,7 +40,7 @@ pub(crate) struct Page {
 pub(crate) struct Part {
     /// Parts with a name are sent again when they change; parts with input fields have none.
     pub(crate) name: Option<&'static str>,
-    pub(crate) markup: Markup,
+    pub(crate) markup: Html,
 }
 
 /// The item of the main menu that a page belongs to.
@@ -111,13 +111,13 @@ impl Page {
     }
 
     /// Adds a part that does not change while the page is open.
-    pub(crate) fn fixed(mut self, markup: Markup) -> Self {
+    pub(crate) fn fixed(mut self, markup: Html) -> Self {
         self.parts.push(Part { name: None, markup });
         self
     }
 
     /// Adds a part that is kept up to date. Its name must be unique on the page.
-    pub(crate) fn live(mut self, name: &'static str, markup: Markup) -> Self {
+    pub(crate) fn live(mut self, name: &'static str, markup: Html) -> Self {
         let name = Some(name);
         self.parts.push(Part { name, markup });
         self
@@ -149,7 +149,7 @@ impl Page {
         self
     }
 
-    fn render(&self, rights: Option<&Rights>) -> Markup {
+    fn render(&self, rights: Option<&Rights>) -> Html {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -193,7 +193,7 @@ impl Page {
 
 impl Part {
     /// The part, as it is in the page and in update events.
-    pub(crate) fn render(&self) -> Markup {
+    pub(crate) fn render(&self) -> Html {
         match self.name {
             Some(name) => html! { div .part #(name) { (self.markup) } },
             None => html! { div .part { (self.markup) } },
@@ -240,7 +240,7 @@ async fn answer_page(visitor: Visitor, uri: Uri, headers: HeaderMap, build: Page
     match page {
         Ok(page) => {
             let page = page.leader_notice(visitor.has_leader());
-            Html(page.render(rights.as_ref()).into_string()).into_response()
+            response::Html(page.render(rights.as_ref()).into_string()).into_response()
         }
         Err(refusal) => refuse(&refusal, rights.as_ref(), &path_of(&uri), None),
     }
@@ -269,7 +269,7 @@ where
 }
 
 /// The links to the pages that share a heading: each link is a path and a label.
-pub(crate) fn tabs<'a>(name: &str, links: impl IntoIterator<Item = (String, &'a str)>, current: &str) -> Markup {
+pub(crate) fn tabs<'a>(name: &str, links: impl IntoIterator<Item = (String, &'a str)>, current: &str) -> Html {
     html! {
         nav .tabs aria-label=(name) {
             @for (path, label) in links {
@@ -317,7 +317,7 @@ fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -
 
     let page = Page::new(Section::Outside, title.trim_end_matches('.')).fixed(markup);
     let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, Html(page.render(rights).into_string())).into_response()
+    (status, response::Html(page.render(rights).into_string())).into_response()
 }
 
 impl IntoResponse for Refusal {
@@ -328,9 +328,14 @@ impl IntoResponse for Refusal {
 
 impl IntoResponse for Page {
     fn into_response(self) -> Response {
-        Html(self.render(None).into_string()).into_response()
+        response::Html(self.render(None).into_string()).into_response()
     }
 }
 
 /// Empty markup.
-pub(crate) const EMPTY: Markup = PreEscaped(String::new());
+pub(crate) const EMPTY: Html = Html::from_already_escaped_const("");
+
+/// True if the markup shows nothing.
+pub(crate) fn is_blank(markup: &Html) -> bool {
+    markup.clone().into_string().is_empty()
+}

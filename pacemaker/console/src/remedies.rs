@@ -3,7 +3,7 @@
 use common::api::ApplicationView;
 use common::api::application_problems::{ApplicationProblem, RemedyAction};
 use common::rights::UserRole;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::labels::capitalized;
 use crate::page::review::always_reviewed;
@@ -11,7 +11,7 @@ use crate::page::{EMPTY, confirmation};
 use crate::rights::Rights;
 
 /// The summary of a problem, with its names as code.
-pub(crate) fn title(problem: &ApplicationProblem) -> Markup {
+pub(crate) fn title(problem: &ApplicationProblem) -> Html {
     let summary = capitalized(&problem.summary);
     html! {
         @for (index, part) in summary.split('`').enumerate() {
@@ -21,7 +21,7 @@ pub(crate) fn title(problem: &ApplicationProblem) -> Markup {
 }
 
 /// A button for each remedy that the visitor may use. The forms are those of the application's other pages.
-pub(crate) fn buttons(problem: &ApplicationProblem, view: &ApplicationView, rights: &Rights) -> Markup {
+pub(crate) fn buttons(problem: &ApplicationProblem, view: &ApplicationView, rights: &Rights) -> Html {
     let is_allowed = |action: &RemedyAction| match action {
         RemedyAction::ShowNode { .. } | RemedyAction::ShowDisks => rights.everywhere(UserRole::Viewer),
         RemedyAction::Restart
@@ -43,7 +43,7 @@ pub(crate) fn buttons(problem: &ApplicationProblem, view: &ApplicationView, righ
     }
 }
 
-fn button(action: &RemedyAction, application_path: &str) -> Markup {
+fn button(action: &RemedyAction, application_path: &str) -> Html {
     let path = |rest: &str| format!("{application_path}{rest}");
     match action {
         RemedyAction::ShowLogs => link(&path("/logs"), "View logs"),
@@ -82,10 +82,10 @@ pub(crate) fn end_session_question(process: i32) -> String {
     format!("End the session of process {process}? Its query fails, and its transaction is rolled back.")
 }
 
-fn link(path: &str, label: &str) -> Markup {
+fn link(path: &str, label: &str) -> Html {
     html! { a .button href=(path) { (label) } }
 }
 
-fn post(path: &str, label: &str, fields: &Markup) -> Markup {
+fn post(path: &str, label: &str, fields: &Html) -> Html {
     html! { form method="post" action=(path) { (fields) button .main { (label) } } }
 }

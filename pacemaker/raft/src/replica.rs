@@ -26,6 +26,8 @@ const READERS_TIMEOUT: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct Replica {
     inner: RwLock<ReplicaState>,
+    /// What Raft's thread reads. With `inner`, it would queue behind a writer that waits for slow readers.
+    summary: RwLock<StateSummary>,
     applied: watch::Sender<Generation>,
     clock: Mutex<Clock>,
     changed: watch::Sender<Generation>,
@@ -46,6 +48,20 @@ pub struct ReplicaState {
     pub(crate) now: Timestamp,
 }
 
+/// The facts of a [`ReplicaState`] that never wait for its lock. Each writer of the state updates them.
+#[derive(Clone, Copy, Debug)]
+struct StateSummary {
+    now: Timestamp,
+    crons: Generation,
+    protocol: ProtocolVersion,
+}
+
+impl StateSummary {
+    fn of(ReplicaState { state, now }: &ReplicaState) -> Self {
+        Self { now: *now, crons: state.crons_generation(), protocol: state.protocol() }
+    }
+}
+
 /// The outcome of a command, or an error if the state can no longer be trusted.
 pub(crate) type Applied = Result<Result<Outcome, Rejection>, ApplyPanicked>;
 
@@ -56,8 +72,10 @@ pub(crate) struct ApplyPanicked(pub(crate) Generation);
 
 impl Default for Replica {
     fn default() -> Self {
+        let inner = ReplicaState::default();
         Self {
-            inner: RwLock::default(),
+            summary: RwLock::new(StateSummary::of(&inner)),
+            inner: RwLock::new(inner),
             applied: watch::Sender::new(Generation(0)),
             clock: Mutex::default(),
             changed: watch::Sender::new(Generation(0)),
@@ -155,8 +173,7 @@ impl Replica {
 
     /// The wall clock, but never before a time that has been applied, and never standing still.
     pub fn now(&self) -> Timestamp {
-        // Does not queue behind a writer that waits for slow readers, because Raft's thread calls this, too.
-        let floor = self.inner.read_recursive().now;
+        let floor = self.summary.read().now;
         let mut clock = self.clock.lock().expect("reading the clock cannot panic");
         clock.read(Instant::now(), wall_clock(), floor)
     }
@@ -174,7 +191,6 @@ impl Replica {
         Some(self.apply_to(&mut inner, command, now, index))
     }
 
-    #[cfg_attr(not(test), expect(clippy::unused_self, reason = "tests make it panic"))]
     fn apply_to(&self, inner: &mut ReplicaState, command: &Command, now: Timestamp, index: Generation) -> Applied {
         let now = inner.now.max(now);
         inner.now = now;
@@ -185,7 +201,10 @@ impl Replica {
             assert!(!self.panics.load(std::sync::atomic::Ordering::Relaxed), "a defect");
             state.apply(command, &context)
         };
-        catch_unwind(AssertUnwindSafe(apply)).map_err(|_| ApplyPanicked(index))
+        let outcome = catch_unwind(AssertUnwindSafe(apply)).map_err(|_| ApplyPanicked(index))?;
+
+        *self.summary.write() = StateSummary::of(inner);
+        Ok(outcome)
     }
 
     /// Records how far the log has been applied, and notifies the tasks that wait for that.
@@ -200,10 +219,7 @@ impl Replica {
     /// Notifies the tasks that wait for a change of the state.
     pub fn notify(&self, index: Generation) {
         self.changed.send_replace(index);
-        let (crons, protocol) = {
-            let state = &self.inner.read_recursive().state;
-            (state.crons_generation(), state.protocol())
-        };
+        let StateSummary { crons, protocol, .. } = *self.summary.read();
 
         self.crons_changed.send_if_modified(|published| std::mem::replace(published, crons) != crons);
         self.protocol.send_if_modified(|published| std::mem::replace(published, protocol) != protocol);
@@ -212,7 +228,11 @@ impl Replica {
     /// Replaces the state with the content of a snapshot. Blocks while anything reads the state, and until the old
     /// state is dropped.
     pub(crate) fn replace(&self, inner: ReplicaState, index: Generation) {
-        let previous = std::mem::replace(&mut *self.inner.write(), inner);
+        let previous = {
+            let mut current = self.inner.write();
+            *self.summary.write() = StateSummary::of(&inner);
+            std::mem::replace(&mut *current, inner)
+        };
         self.advance(index);
         self.notify(index);
         drop(previous);

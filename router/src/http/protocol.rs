@@ -1,6 +1,5 @@
 //! Serves the requests of one client with hyper, over HTTP/1 or HTTP/2.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -56,10 +55,7 @@ enum Outcome {
 }
 
 impl Requests {
-    fn handle(
-        &self,
-        request: Request<Incoming>,
-    ) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
+    fn handle(&self, request: Request<Incoming>) -> impl Future<Output = Result<Response<ClientBody>, !>> + use<> {
         let worker = Rc::clone(&self.worker);
         let client = Rc::clone(&self.client);
         proxy::serve(worker, client, &self.bodies, request)

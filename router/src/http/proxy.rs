@@ -17,7 +17,6 @@ mod prepared;
 mod tunnel;
 mod visit;
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -60,7 +59,7 @@ pub(crate) fn serve(
     client: Rc<Client>,
     bodies: &Rc<BodyRegistry>,
     request: Request<Incoming>,
-) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
+) -> impl Future<Output = Result<Response<ClientBody>, !>> + use<> {
     // Prepare: check the request. The router answers ACME challenges and redirects to HTTPS itself.
     let http2_bodies = (request.version() == Version::HTTP_2).then(|| Rc::clone(bodies));
     // With HTTP/1, hyper leaves out the body of a response to HEAD. With HTTP/2, it would send it.

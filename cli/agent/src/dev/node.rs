@@ -1,7 +1,6 @@
 //! Starts the three roles of a `pm dev`, in an order that keeps applications available.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -251,9 +250,7 @@ impl Start<'_> {
         };
 
         let task = self.starter.shutdown.clone().run_until_cancelled_owned(registering);
-        self.starter
-            .roles
-            .watch("registration", host::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }));
+        self.starter.roles.watch("registration", host::spawn(async { task.await.map_or(Ok(()), Err::<(), !>) }));
     }
 
     async fn register(&self) -> Result<NodeId, pacemaker_client::Error> {

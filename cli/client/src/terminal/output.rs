@@ -139,7 +139,7 @@ pub fn variant_name<T: Serialize>(value: &T) -> String {
 /// A time in the local time zone, in a form that `--to` and `--since` accept.
 pub fn local(time: Timestamp) -> String {
     let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
-    exact.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
+    exact.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
 }
 
 #[cfg(test)]

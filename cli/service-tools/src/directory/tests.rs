@@ -239,7 +239,7 @@ const COUNTER_DATABASE_VARIABLE: &str = "PM_TEST_COUNTING";
 fn count(directory: &Path) {
     let writer = Connection::open(directory.join("db/counts")).unwrap();
     writer.busy_timeout(Duration::from_secs(60)).unwrap();
-    for number in 1_u32.. {
+    for number in 1..u32::MAX {
         // If all rows were large, each backup would take longer than the one before, and let even more rows in.
         let insert = "INSERT INTO counts VALUES (?1, randomblob(iif(?1 < 1000, 3000, 1)))";
         writer.execute(insert, [number]).unwrap();

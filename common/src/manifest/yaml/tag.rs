@@ -41,7 +41,7 @@ impl CoreTag {
     /// True if the type of a scalar depends on its text.
     pub(super) fn is_plain(self, style: ScalarStyle) -> bool {
         match self {
-            Self::None => matches!(style, ScalarStyle::Plain),
+            Self::None => matches!(style, ScalarStyle::Plain { .. }),
             Self::Text => false,
             Self::Other => true,
         }

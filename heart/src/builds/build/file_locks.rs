@@ -3,7 +3,6 @@
 //! SQLite locks fixed bytes of its files, and the kernel lists the locks of each open file. So sampling never opens a
 //! database. It avoids `/proc/locks`, because reading that file delays every program on the machine that takes a lock.
 
-use std::convert::Infallible;
 use std::fs;
 use std::path::Path;
 
@@ -59,7 +58,7 @@ pub(super) async fn run_and_sample(
     Ok(log_length)
 }
 
-async fn sample_forever(directory: &WorkDirectory, tracker: &mut LockTracker) -> Infallible {
+async fn sample_forever(directory: &WorkDirectory, tracker: &mut LockTracker) -> ! {
     let started = Instant::now();
     let mut ticker = host::ticker(SAMPLE_INTERVAL);
     loop {

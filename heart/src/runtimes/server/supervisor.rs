@@ -28,7 +28,6 @@ mod process;
 pub(super) mod settings;
 mod standby;
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -121,12 +120,12 @@ fn recover(member: &Member, postgres: &mut Postgres, error: io::Error) -> io::Re
     Ok(())
 }
 
-async fn run_role(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<Infallible> {
+async fn run_role(member: &Arc<Member>, postgres: &mut Postgres) -> io::Result<!> {
     match member.duty() {
         None => std::future::pending().await,
-        Some(ServerDuty::Standby(primary)) => Ok(standby::follow(member, postgres, primary).await),
-        Some(ServerDuty::Retired(primary)) => Ok(standby::retire(member, postgres, primary).await),
-        Some(ServerDuty::Halted) => Ok(standby::halt(member, postgres).await),
+        Some(ServerDuty::Standby(primary)) => standby::follow(member, postgres, primary).await,
+        Some(ServerDuty::Retired(primary)) => standby::retire(member, postgres, primary).await,
+        Some(ServerDuty::Halted) => standby::halt(member, postgres).await,
         Some(duty) => primary::serve(member, postgres, duty).await,
     }
 }

@@ -56,7 +56,7 @@ async fn proxy(client: TcpStream, server: u16, remaining: &AtomicUsize) -> Resul
             usize::MAX => Some(remaining),
             remaining => remaining.checked_sub(1),
         };
-        let is_allowed = remaining.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok();
+        let is_allowed = remaining.try_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok();
         if count == 0 || !is_allowed {
             downstream.abort();
             return Ok(());

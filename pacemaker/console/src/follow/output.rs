@@ -3,7 +3,7 @@
 use axum::response::Response;
 use axum::response::sse::Event;
 use common::api::{CronRunView, NoQuery, WatchQuery, crons, jobs};
-use maud::Markup;
+use maud::Html;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -19,7 +19,7 @@ const OUTPUT_SHOWN: usize = 1024 * 1024;
 /// The output that a page starts with.
 #[derive(Debug)]
 pub(crate) struct FirstOutput {
-    pub(crate) lines: Vec<Markup>,
+    pub(crate) lines: Vec<Html>,
     /// The offset at which the stream continues.
     pub(crate) offset: u64,
     /// Why the reading ended early.

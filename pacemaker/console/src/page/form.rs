@@ -4,14 +4,14 @@ use common::api::comparison::Difference;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest as _, RawForm, Request};
-use axum::response::{Html, IntoResponse as _, Redirect};
+use axum::response::{self, IntoResponse as _, Redirect};
 use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use common::api::NoQuery;
 use common::secret::Secret;
 use http::header::{HeaderMap, REFERER};
 use http::{StatusCode, Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::DeserializeOwned;
 
 use super::review::{CONFIRMS_FIELD, confirm_button, effects};
@@ -38,7 +38,7 @@ pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
 }
 
 /// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
-pub(crate) fn confirmation(question: &str) -> Markup {
+pub(crate) fn confirmation(question: &str) -> Html {
     html! { input type="hidden" name=(QUESTION_FIELD) value=(question); }
 }
 
@@ -79,7 +79,7 @@ struct SentForm<'a> {
 
 impl SentForm<'_> {
     /// A page whose button sends the same fields again, without the question. The script shows it in a dialog.
-    fn confirmation_page(&self, title: &str, content: &Markup, button: &Markup) -> Page {
+    fn confirmation_page(&self, title: &str, content: &Html, button: &Html) -> Page {
         let fields = self.fields.iter().filter(|(name, _)| name != QUESTION_FIELD && name != CONFIRMS_FIELD);
         Page::new(Section::Outside, title).fixed(html! {
             section .card data-review {
@@ -140,11 +140,11 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
                 Ok(FormResponse::Show(page)) => {
                     let rights = visitor.rights().await.ok();
                     let page = page.without_updates();
-                    Html(page.render(rights.as_ref()).into_string()).into_response()
+                    response::Html(page.render(rights.as_ref()).into_string()).into_response()
                 }
                 Ok(FormResponse::Invalid(page)) => {
                     let rights = visitor.rights().await.ok();
-                    let page = Html(page.render(rights.as_ref()).into_string());
+                    let page = response::Html(page.render(rights.as_ref()).into_string());
                     (StatusCode::UNPROCESSABLE_ENTITY, page).into_response()
                 }
                 Ok(FormResponse::SignIn(token, path)) => session::begin(&headers, &token, path),

@@ -4,7 +4,6 @@
 //! another one.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
@@ -57,7 +56,7 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
         let event = receiver.recv().await?;
         Some((event, receiver))
     });
-    let events = stream::iter([first]).chain(events).map(Ok::<Event, Infallible>);
+    let events = stream::iter([first]).chain(events).map(Ok::<Event, !>);
 
     let mut response = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEPALIVE_INTERVAL)).into_response();
     // Without this header, nginx buffers several kilobytes of events.

@@ -1,7 +1,7 @@
 //! Messages of the API, as text for a page.
 
 use common::id::ApplicationId;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::labels::{capitalized, wrapping};
 
@@ -21,12 +21,12 @@ const VERB_EQUIVALENTS: [(&str, &str, &str); 10] = [
 ];
 
 /// Formats an error of the API, which starts in lower case and has names in backticks, as a sentence.
-pub(crate) fn sentence(text: &str) -> Markup {
+pub(crate) fn sentence(text: &str) -> Html {
     with_code(text, |_| None)
 }
 
 /// Formats advice as a sentence, with controls in place of `pm` commands. Given an application, the controls are links.
-pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Markup {
+pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Html {
     with_code(text, |command| {
         if command.starts_with("pm cluster bucket") {
             return Some(html! { a href="/admin/backups" { "A backup bucket" } });
@@ -79,7 +79,7 @@ fn control(command: &str) -> Option<Control> {
 }
 
 /// Formats a sentence, and each part in backticks as code, unless `replace` has something else for it.
-fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
+fn with_code(text: &str, replace: impl Fn(&str) -> Option<Html>) -> Html {
     let mut sentence = capitalized(text);
     if sentence.ends_with(|last: char| last.is_alphanumeric() || matches!(last, '`' | ')')) {
         sentence.push('.');
@@ -105,7 +105,7 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
 }
 
 /// Says why the value of a field was not accepted. The script puts this below that field, and keeps the input.
-pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
+pub(crate) fn field_error(field: &str, reason: &str) -> Html {
     html! { p .trouble .refusal role="alert" data-field=(field) { (sentence(reason)) } }
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
 const UNFOLDED_MAX_CHARACTERS: usize = 160;
 
 /// Formats `text` as a sentence. If it is long, it is collapsed so that only its beginning shows.
-pub(crate) fn folded(text: &str) -> Markup {
+pub(crate) fn folded(text: &str) -> Html {
     if text.chars().count() <= UNFOLDED_MAX_CHARACTERS {
         return html! { div { (sentence(text)) } };
     }

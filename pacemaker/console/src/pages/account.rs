@@ -16,7 +16,7 @@ use common::secret::Secret;
 use common::time::Span;
 use common::user::UserNameError;
 use common::workspace::Workspace;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::entry::{code_input, is_code_problem, new_session, random_error};
@@ -117,7 +117,7 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
     }))
 }
 
-fn workspace_checkboxes(workspaces: &[&Workspace]) -> Markup {
+fn workspace_checkboxes(workspaces: &[&Workspace]) -> Html {
     html! {
         @if workspaces.len() > 1 {
             details .whole {
@@ -136,7 +136,7 @@ fn workspace_checkboxes(workspaces: &[&Workspace]) -> Markup {
     }
 }
 
-fn password_form(account: &AccountView) -> Markup {
+fn password_form(account: &AccountView) -> Html {
     html! {
         h2 { "Password" }
         form .fields .across method="post" action="/account/password" {
@@ -154,7 +154,7 @@ fn password_form(account: &AccountView) -> Markup {
     }
 }
 
-fn sessions(sessions: &[AccountSession]) -> Markup {
+fn sessions(sessions: &[AccountSession]) -> Html {
     html! {
         h2 { "Sessions" }
         table .rows {
@@ -207,7 +207,7 @@ async fn end_other_sessions(visitor: Visitor, (): (), _: NoQuery) -> PageResult<
     redirect("/account")
 }
 
-fn token_list(tokens: &[TokenView]) -> Markup {
+fn token_list(tokens: &[TokenView]) -> Html {
     html! {
         h2 { "Tokens" }
         @if tokens.is_empty() {

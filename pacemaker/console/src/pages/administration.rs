@@ -13,7 +13,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::{NoQuery, buckets, cluster};
 use common::rights::UserRole;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Console;
 use crate::api_calls::Visitor;
@@ -61,7 +61,7 @@ fn frame(rights: &Rights, path: &str) -> Page {
 }
 
 /// The remaining setup steps of a new cluster, for administrators.
-pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Markup {
+pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Html {
     if !rights.everywhere(UserRole::Admin) {
         return html! {};
     }

@@ -41,7 +41,7 @@ use common::api::applications::VIEW;
 use common::api::{ApplicationView, JobStarted, NoQuery, VersionState};
 use common::id::ApplicationId;
 use common::rights::UserRole::{self, Developer, Viewer};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
@@ -195,7 +195,7 @@ impl ApplicationPage {
         tabs.iter().filter(|tab| self.may(tab.role)).map(|tab| (self.path(tab.path), tab.label)).collect()
     }
 
-    fn head(&self) -> Markup {
+    fn head(&self) -> Html {
         let view = &self.view;
         let Status { tone, label } = app_status(view, &self.problems);
         let rare_actions = html! {

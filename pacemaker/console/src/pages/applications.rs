@@ -15,7 +15,7 @@ use common::api::{ApplicationFilter, ApplicationView};
 use common::id::{ApplicationId, NodeId};
 use common::rights::UserRole;
 use common::size::ByteSize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 
 use crate::api_calls::{PageResult, Visitor};
@@ -121,7 +121,7 @@ fn application_rows<'a>(
 }
 
 /// The worst problems with their remedies. A release that failed next to a running one is only marked in its row.
-fn worst_problems(problems: &[ApplicationProblem], views: &[ApplicationView], rights: &Rights) -> Markup {
+fn worst_problems(problems: &[ApplicationProblem], views: &[ApplicationView], rights: &Rights) -> Html {
     let urgent: Vec<_> = problems
         .iter()
         .filter(|problem| problem.concerns_current_release() || problem.severity == ProblemSeverity::Outage)
@@ -145,7 +145,7 @@ fn worst_problems(problems: &[ApplicationProblem], views: &[ApplicationView], ri
 }
 
 /// The problems that have no box, each as a link to the overview of its application.
-fn further_problems(further: &[(&ApplicationProblem, &ApplicationView)]) -> Markup {
+fn further_problems(further: &[(&ApplicationProblem, &ApplicationView)]) -> Html {
     let omitted = further.len().saturating_sub(PROBLEMS_LINKED);
 
     html! {
@@ -230,7 +230,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     Ok(page.live("list", tables).live("setup", next_steps))
 }
 
-fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Markup {
+fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Html {
     let first_workspace = rows.first().map(|row| &row.view.workspace);
     let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first_workspace);
     let header = |column: SortColumn, label: &str| {
@@ -277,7 +277,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
     }
 }
 
-fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
+fn requests(points: &[Point], silent: &[NodeId]) -> Html {
     let request_count = |point: &Point| has_request_count(point, silent).then_some(point.requests);
     let Some(newest) = points.last().and_then(request_count) else {
         return html! { small { "–" } };
@@ -289,7 +289,7 @@ fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
     }
 }
 
-fn version(view: &ApplicationView) -> Markup {
+fn version(view: &ApplicationView) -> Html {
     let Some(version) = current(view) else {
         return html! { "–" };
     };
@@ -303,7 +303,7 @@ fn version(view: &ApplicationView) -> Markup {
     }
 }
 
-fn empty_state(may_deploy: bool) -> Markup {
+fn empty_state(may_deploy: bool) -> Html {
     html! {
         div .empty {
             @if may_deploy {

@@ -10,7 +10,7 @@ use common::api::users::PROVIDER;
 use common::digest::Digest;
 use common::secret::Secret;
 use common::user::UserName;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::entry::random_error;
@@ -33,7 +33,7 @@ pub(super) fn path(number: u64) -> String {
 }
 
 /// A link to each request that no approver has confirmed yet.
-pub(super) fn waiting(requests: &[ApprovalView]) -> Markup {
+pub(super) fn waiting(requests: &[ApprovalView]) -> Html {
     html! {
         @for request in requests.iter().filter(|request| request.approved_by.is_none()) {
             p .note {
@@ -78,7 +78,7 @@ async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
     }))
 }
 
-fn summary(request: &ApprovalView) -> Markup {
+fn summary(request: &ApprovalView) -> Html {
     html! {
         h1 { (request.by) " wants to " (request.action) }
         p { (sentence(&format!("this waits for an approver, because {}", request.reason))) }

@@ -15,7 +15,7 @@ use common::digest::Digest;
 use common::secret::Secret;
 use common::user::UserName;
 use http::{HeaderMap, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
@@ -165,7 +165,7 @@ async fn sign_in_page(
 }
 
 /// The field for the code of an authenticator app.
-pub(super) fn code_input() -> Markup {
+pub(super) fn code_input() -> Html {
     html! { input name="code" inputmode="numeric" autocomplete="one-time-code"; }
 }
 
@@ -175,7 +175,7 @@ pub(super) fn is_code_problem(problem: &Problem) -> bool {
 }
 
 /// The error of the last attempt.
-fn error_message(problem: Option<&Problem>) -> Markup {
+fn error_message(problem: Option<&Problem>) -> Html {
     html! {
         @match problem {
             None => {},

@@ -12,7 +12,7 @@ use common::api::{ApplicationView, NoQuery, VersionView};
 use common::id::JobId;
 use common::job::{CLUSTER, Job, JobKind, JobState, Step, StepName};
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
@@ -45,7 +45,7 @@ const fn phase(kind: JobKind, step: StepName) -> &'static str {
 }
 
 /// The phases with their times. The script counts up the time of the current phase.
-pub(super) fn phases(job: &Job) -> Markup {
+pub(super) fn phases(job: &Job) -> Html {
     // Without a start step, the instances only start during the switch.
     let has_start = job.steps.iter().any(|step| step.name == StepName::Start);
     let name = |step: &Step| match phase(job.kind, step.name) {
@@ -88,7 +88,7 @@ pub(super) fn tone_of(state: JobState) -> Status {
 }
 
 /// The state of a job, with its mark.
-pub(super) fn job_state(job: &Job) -> Markup {
+pub(super) fn job_state(job: &Job) -> Html {
     if is_inconclusive(job) {
         return state(Tone::Off, "Inconclusive");
     }

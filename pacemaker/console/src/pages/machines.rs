@@ -17,7 +17,7 @@ use common::node::{Node, NodeState};
 use common::rights::UserRole;
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::outage::{only_copies, outage_box};
 use crate::api_calls::{PageResult, Visitor};
@@ -87,7 +87,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 /// A box for each node that is down, then the cluster's other problems, and then its advice in gray.
-fn problem_boxes(nodes: &[NodeEntry], all_problems: &[String], advice: &[String]) -> Markup {
+fn problem_boxes(nodes: &[NodeEntry], all_problems: &[String], advice: &[String]) -> Html {
     let incidents = problems::incidents(all_problems, advice);
     let outages: Vec<_> = nodes.iter().filter_map(|entry| Some((&entry.node, entry.outage.as_ref()?))).collect();
     let has_box = |problem: &str| outages.iter().any(|(node, _)| problem.starts_with(&NodeOutage::headline(node)));
@@ -102,7 +102,7 @@ fn problem_boxes(nodes: &[NodeEntry], all_problems: &[String], advice: &[String]
     }
 }
 
-fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -> Markup {
+fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -> Html {
     let node = &entry.node;
     let newest = series.and_then(|series| series.points.last());
     let roles: Vec<String> = node.description.roles.iter().map(variant_label).collect();
@@ -129,7 +129,7 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
     }
 }
 
-fn node_state(node: NodeState) -> Markup {
+fn node_state(node: NodeState) -> Html {
     let tone = match node {
         NodeState::Active => Tone::Good,
         NodeState::Draining => Tone::Busy,
@@ -139,7 +139,7 @@ fn node_state(node: NodeState) -> Markup {
     state(tone, &variant_label(&node))
 }
 
-fn disk_mark(series: Option<&NodeSeries>) -> Markup {
+fn disk_mark(series: Option<&NodeSeries>) -> Html {
     html! { @if let Some(disk) = series.and_then(FullDisk::of) { " " (disk.mark()) } }
 }
 
@@ -197,7 +197,7 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
 }
 
 /// The form that ends the wait for a node's finishing workers, if it has any.
-fn stop_workers_form(id: NodeId, workers: &[AwaitedWorker]) -> Markup {
+fn stop_workers_form(id: NodeId, workers: &[AwaitedWorker]) -> Html {
     html! {
         @if !workers.is_empty() {
             form method="post" action=(format!("/machines/{id}/stop-workers")) {
@@ -209,7 +209,7 @@ fn stop_workers_form(id: NodeId, workers: &[AwaitedWorker]) -> Markup {
 }
 
 /// The form that drains a node, returns it to service or removes it. `data` is what only this node has.
-fn action_form(id: NodeId, state: NodeState, data: &[StoredData]) -> Markup {
+fn action_form(id: NodeId, state: NodeState, data: &[StoredData]) -> Html {
     let path = |rest: &str| format!("/machines/{id}/{rest}");
     html! {
         @match state {
@@ -234,7 +234,7 @@ fn action_form(id: NodeId, state: NodeState, data: &[StoredData]) -> Markup {
     }
 }
 
-fn graphs(series: Option<&NodeSeries>) -> Markup {
+fn graphs(series: Option<&NodeSeries>) -> Html {
     let points = series.map(|series| series.points.as_slice()).unwrap_or_default();
     let points = fitted(points, |point| point.cpu_milli.is_some());
     let line = |value: fn(&NodePoint) -> Option<u64>| {
@@ -257,7 +257,7 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     }
 }
 
-fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
+fn instances(node: &Node, applications: &[ApplicationView]) -> Html {
     let id = node.id;
     let mut on_node = Vec::new();
     for view in applications {

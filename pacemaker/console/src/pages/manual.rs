@@ -10,7 +10,7 @@ use axum::response::Redirect;
 use axum::routing::get;
 use common::api::NoQuery;
 use http::header::CONTENT_TYPE;
-use maud::{PreEscaped, html};
+use maud::{Html, html};
 use pulldown_cmark::{Alignment, Event, Options, Parser, Tag, TagEnd};
 
 use crate::Console;
@@ -48,7 +48,7 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
         article .manual {
             p { a href=(CONTENTS_PATH) { "All pages of the manual" } }
             // Unlike the text of users, this is our own, and may contain HTML.
-            (PreEscaped(render(&text)))
+            (Html::from_already_escaped(render(&text)))
         }
     }))
 }

@@ -16,7 +16,7 @@ use axum::Router;
 use axum::routing::post;
 use common::api::{ApplicationView, InstanceTypeView, NoQuery, VersionView, workspaces};
 use common::rights::UserRole;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use self::deploy::deploy;
@@ -142,7 +142,7 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
 }
 
 /// The path of a source, and the fields that only it has.
-fn source_fields(source: Source, query: &FormValues) -> (&'static str, Markup) {
+fn source_fields(source: Source, query: &FormValues) -> (&'static str, Html) {
     match source {
         Source::Catalog => ("/new/catalog", html! {}),
         Source::Repository => (
@@ -193,7 +193,7 @@ fn source_fields(source: Source, query: &FormValues) -> (&'static str, Markup) {
     }
 }
 
-fn catalog(recipes: &[Recipe]) -> Markup {
+fn catalog(recipes: &[Recipe]) -> Html {
     html! {
         div .tiles { @for recipe in recipes {
             a .card href={ "?recipe=" (recipe.name) } {
@@ -211,7 +211,7 @@ fn catalog(recipes: &[Recipe]) -> Markup {
     }
 }
 
-fn questions(recipe: &Recipe) -> Markup {
+fn questions(recipe: &Recipe) -> Html {
     html! {
         div .head .whole {
             span .symbol { (icon(&recipe.name)) }
@@ -231,7 +231,7 @@ fn questions(recipe: &Recipe) -> Markup {
 }
 
 /// The form that deploys new code to an application, from the same kind of source as its current release.
-pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>) -> Markup {
+pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>) -> Html {
     let types = release.map_or(&[][..], |release| &release.instance_types);
     let recipe = release.and_then(|release| release.recipe.as_ref());
     let is_pulled = |spec: &InstanceTypeView| spec.image.as_ref().is_some_and(|image| image.contains("sha256:"));
@@ -267,7 +267,7 @@ pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>)
 }
 
 /// The fields that name the existing application that a form changes.
-fn target(name: &str, workspace: &str, has_run: bool) -> Markup {
+fn target(name: &str, workspace: &str, has_run: bool) -> Html {
     let fields = [("update", if has_run { "yes" } else { "" }), ("application", name), ("workspace", workspace)];
     html! {
         @for (field, value) in fields {

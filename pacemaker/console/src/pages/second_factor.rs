@@ -10,7 +10,7 @@ use common::api::account::{
 };
 use common::secret::Secret;
 use data_encoding::BASE32_NOPAD;
-use maud::{Markup, html};
+use maud::{Html, html};
 use qrcode::{Color, QrCode};
 use serde::Deserialize;
 
@@ -35,7 +35,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The section of "My account".
-pub(super) fn section(account: &AccountView) -> Markup {
+pub(super) fn section(account: &AccountView) -> Html {
     html! {
         h2 { "Two-factor authentication" }
         @if account.has_second_factor {
@@ -61,7 +61,7 @@ pub(super) fn section(account: &AccountView) -> Markup {
     }
 }
 
-fn password_field() -> Markup {
+fn password_field() -> Html {
     html! { label { "Your password" input type="password" name="password" autocomplete="current-password" required; } }
 }
 
@@ -72,7 +72,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 /// The form for a key. The cluster stores the key only once a code has confirmed it.
-async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
+async fn setup(visitor: &Visitor, key: &str, error: Html) -> PageResult<Page> {
     let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
     let is_required = visitor.get(&VIEW, (), &NoQuery {}).await?.needs_second_factor;
 
@@ -106,7 +106,7 @@ fn key_url(origin: &str, user: &str, key: &str) -> String {
 }
 
 /// A QR code of the text; empty if the text is too long for that. The page has the key as text too.
-fn qr_code(text: &str) -> Markup {
+fn qr_code(text: &str) -> Html {
     let Ok(code) = QrCode::new(text) else {
         return EMPTY;
     };

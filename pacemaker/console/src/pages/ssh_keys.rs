@@ -6,7 +6,7 @@ use axum::Router;
 use common::api::NoQuery;
 use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE};
 use common::id::TokenId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::Console;
@@ -19,7 +19,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The keys of the user with this name, and the form that adds a key.
-pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Markup> {
+pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Html> {
     let mut keys = visitor.get(&LIST, (), &NoQuery {}).await?;
     keys.retain(|key| key.user.as_str() == user);
 

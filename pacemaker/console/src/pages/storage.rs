@@ -10,7 +10,7 @@ use common::api::statistics::{NODES, StatisticsQuery};
 use common::api::{ApplicationFilter, ApplicationView, NoQuery};
 use common::rights::UserRole;
 use common::size::ByteSize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::Console;
@@ -67,7 +67,7 @@ async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page>
 }
 
 /// A box for each node whose disk is full.
-async fn full_disks(visitor: &Visitor) -> Markup {
+async fn full_disks(visitor: &Visitor) -> Html {
     let last_minute = StatisticsQuery::default();
     let statistics = visitor.best_effort(visitor.get(&NODES, (), &last_minute)).await;
     let nodes = statistics.map(|statistics| statistics.nodes).unwrap_or_default();
@@ -75,7 +75,7 @@ async fn full_disks(visitor: &Visitor) -> Markup {
     html! { @for disk in nodes.iter().filter_map(FullDisk::of) { (disk.warning()) } }
 }
 
-fn backups(views: &[ApplicationView]) -> Markup {
+fn backups(views: &[ApplicationView]) -> Html {
     // The directory of a managed server needs no backups, because its service has them.
     let services = views.iter().flat_map(|view| view.services.iter().map(move |service| (view, service)));
     let servers: BTreeSet<_> =
@@ -139,7 +139,7 @@ fn backup_state(view: &ApplicationView, service: &ServiceView) -> Status {
     }
 }
 
-fn disk(node: &NodeDisk) -> Markup {
+fn disk(node: &NodeDisk) -> Html {
     let percent = node.fill.percent();
     let tone = if node.fill.free < LOW_FREE_BYTES {
         Tone::Bad

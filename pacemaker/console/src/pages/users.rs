@@ -16,7 +16,7 @@ use common::rights::{UserRole, UserRoleError};
 use common::time::Span;
 use common::user::{UserName, UserNameError};
 use common::workspace::Workspace;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::entry::random_error;
@@ -91,7 +91,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         .fixed(login_policy(policy)))
 }
 
-fn login_policy(policy: LoginPolicy) -> Markup {
+fn login_policy(policy: LoginPolicy) -> Html {
     let path = "/people/login-policy";
     html! {
         h2 { "Two-factor authentication" }
@@ -119,7 +119,7 @@ async fn set_login_policy(visitor: Visitor, (): (), form: LoginPolicyForm) -> Pa
 }
 
 /// The form that invites a user or changes a role. `places` come from [`scopes`].
-fn invitation_form(places: &[ScopeChoice]) -> Markup {
+fn invitation_form(places: &[ScopeChoice]) -> Html {
     html! {
         h2 { "Invite a user or change a role" }
         form .fields .across method="post" action="/people/invite" {
@@ -182,7 +182,7 @@ pub(super) fn scopes(rights: &Rights, workspaces: &[Workspace], applications: &[
     scopes
 }
 
-fn row(user: &UserView) -> Markup {
+fn row(user: &UserView) -> Html {
     html! {
         tr {
             th scope="row" {
@@ -216,7 +216,7 @@ fn row(user: &UserView) -> Markup {
     }
 }
 
-pub(super) fn role_label(role: &RoleView) -> Markup {
+pub(super) fn role_label(role: &RoleView) -> Html {
     html! {
         (role.role)
         @match (&role.application, &role.workspace) {

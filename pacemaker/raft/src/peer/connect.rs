@@ -283,7 +283,7 @@ struct Empty;
 
 impl Body for Empty {
     type Data = Bytes;
-    type Error = std::convert::Infallible;
+    type Error = !;
 
     fn poll_frame(
         self: std::pin::Pin<&mut Self>,

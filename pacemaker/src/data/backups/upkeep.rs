@@ -140,7 +140,7 @@ impl BackupRunner {
             self.propose_or_log(Command::BackUpSet(BackUpSet { application, is_for_cluster: true })).await;
         }
 
-        let utc_offset = jiff::Zoned::now().offset().seconds();
+        let utc_offset = jiff::ZonedDateTime::now().offset().seconds();
         let due_services = replica.read(|state| {
             let mut services = due_backups(state, now);
             services.extend(due_nightly(state, now, utc_offset));

@@ -3,7 +3,6 @@
 //! Everything that an instance sends is limited: the head ([`HEAD_MAX_BYTES`]) and the body ([`BODY_READ_BYTES`]). The
 //! caller limits the time. No name is looked up, no proxy is used, and no other address is ever connected to.
 
-use std::convert::Infallible;
 use std::future::pending;
 
 use bytes::Bytes;
@@ -79,7 +78,7 @@ pub(super) async fn exchange(
         if let Err(error) = connection.await {
             tracing::trace!(%error, "the connection of a cron's request was closed with an error");
         }
-        pending::<Infallible>().await
+        pending::<!>().await
     };
     let exchanging = async {
         let response = sender.send_request(request).await.map_err(|error| classify_error(&error))?;

@@ -1,7 +1,6 @@
 //! A peer for tests: it has its own store behind the paths of replicas, and may misbehave.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -98,7 +97,7 @@ async fn receive(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Dig
         body.truncate(body.len() / 2);
     }
 
-    let chunks = stream::iter([Ok::<_, Infallible>(body)]);
+    let chunks = stream::iter([Ok::<_, !>(body)]);
     match state.store.receive(&digest, offset, total, chunks).await {
         Ok(UploadProgress::Whole) => StatusCode::CREATED.into_response(),
         Ok(UploadProgress::AlreadyStored) => StatusCode::OK.into_response(),
@@ -167,7 +166,7 @@ pub(super) fn store() -> (TempDir, Store) {
 pub(super) async fn put(store: &Store) -> PackageReference {
     let content: Vec<u8> = (0..1_000_000_u32).flat_map(u32::to_le_bytes).collect();
     let package = PackageReference { digest: Digest::of(&content), size: content.len() as u64 };
-    let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content))]);
+    let body = stream::iter([Ok::<_, !>(Bytes::from(content))]);
     store.receive(&package.digest, 0, package.size, body).await.unwrap();
     package
 }

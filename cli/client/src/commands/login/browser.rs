@@ -1,6 +1,5 @@
 //! Logs in at an OpenID Connect provider, with the browser of this machine or of another one.
 
-use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -119,7 +118,7 @@ async fn await_redirect(listener: &TcpListener, state: &str) -> Result<String, P
                             // Only the first outcome counts, so a full or closed channel is not an error.
                             sender.try_send(outcome).ok();
                         }
-                        Ok::<_, Infallible>(response)
+                        Ok::<_, !>(response)
                     }
                 });
                 let connection = hyper::server::conn::http1::Builder::new()

@@ -2,13 +2,13 @@
 
 use common::time::Timestamp;
 use jiff::civil::{Date, Time};
-use jiff::{Span, ToSpan as _, Zoned};
+use jiff::{Span, ToSpan as _, ZonedDateTime};
 
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// A time as the user typed it, not yet resolved to a date.
 enum TypedTime {
-    Exact(Zoned),
+    Exact(ZonedDateTime),
     Day(Date),
     TimeOfDay(Time),
 }
@@ -24,7 +24,7 @@ pub(super) struct Period {
 ///
 /// A day in `since` means its morning, and in `until` its evening. A time of day in `since` is its latest occurrence,
 /// and in `until` its first occurrence after `since`.
-pub(super) fn parse(since: Option<&str>, until: Option<&str>, now: &Zoned) -> Result<Period, String> {
+pub(super) fn parse(since: Option<&str>, until: Option<&str>, now: &ZonedDateTime) -> Result<Period, String> {
     let invalid = |text: &str| {
         format!(
             "`{text}` is not a time: write `10m`, `14:05`, `yesterday`, `tuesday 14:05`, `2026-12-22` or \
@@ -41,11 +41,11 @@ pub(super) fn parse(since: Option<&str>, until: Option<&str>, now: &Zoned) -> Re
         return Err(format!("--until ({end}) is not after --since ({start})"));
     }
 
-    let stamp = |time: Zoned| Timestamp(time.timestamp().as_millisecond().max(0).cast_unsigned());
+    let stamp = |time: ZonedDateTime| Timestamp(time.timestamp().as_millisecond().max(0).cast_unsigned());
     Ok(Period { since: start.map(stamp), until: end.map(stamp) })
 }
 
-fn start(text: &str, now: &Zoned) -> Option<Zoned> {
+fn start(text: &str, now: &ZonedDateTime) -> Option<ZonedDateTime> {
     match read(text, now)? {
         TypedTime::Exact(time) => Some(time),
         TypedTime::Day(day) => at(day, Time::midnight(), now),
@@ -54,7 +54,7 @@ fn start(text: &str, now: &Zoned) -> Option<Zoned> {
     }
 }
 
-fn end(text: &str, since: Option<&Zoned>, now: &Zoned) -> Option<Zoned> {
+fn end(text: &str, since: Option<&ZonedDateTime>, now: &ZonedDateTime) -> Option<ZonedDateTime> {
     match (read(text, now)?, since) {
         (TypedTime::Exact(time), _) => Some(time),
         (TypedTime::Day(day), _) => at(day.tomorrow().ok()?, Time::midnight(), now),
@@ -64,14 +64,14 @@ fn end(text: &str, since: Option<&Zoned>, now: &Zoned) -> Option<Zoned> {
     }
 }
 
-fn at(day: Date, time: Time, now: &Zoned) -> Option<Zoned> {
-    day.to_datetime(time).to_zoned(now.time_zone().clone()).ok()
+fn at(day: Date, time: Time, now: &ZonedDateTime) -> Option<ZonedDateTime> {
+    day.to_datetime(time).to_zoned_datetime(now.time_zone().clone()).ok()
 }
 
-fn read(text: &str, now: &Zoned) -> Option<TypedTime> {
+fn read(text: &str, now: &ZonedDateTime) -> Option<TypedTime> {
     let text = text.trim().to_lowercase();
     if let Ok(exact) = text.parse::<jiff::Timestamp>() {
-        return Some(TypedTime::Exact(exact.to_zoned(now.time_zone().clone())));
+        return Some(TypedTime::Exact(exact.to_zoned_datetime(now.time_zone().clone())));
     }
     if text == "now" {
         return Some(TypedTime::Exact(now.clone()));
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     /// A Friday afternoon in Berlin.
-    fn now() -> Zoned {
+    fn now() -> ZonedDateTime {
         "2026-12-25T15:00[Europe/Berlin]".parse().unwrap()
     }
 

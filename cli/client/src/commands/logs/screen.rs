@@ -113,7 +113,7 @@ impl<'a> Screen<'a> {
         }
         if let Some((format, time)) = self.time_format.zip(time) {
             let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed());
-            let local = exact.unwrap_or_default().to_zoned(self.zone.clone());
+            let local = exact.unwrap_or_default().to_zoned_datetime(self.zone.clone());
             self.buffer.extend(local.strftime(format).to_string().bytes());
         }
         if self.prefixed {

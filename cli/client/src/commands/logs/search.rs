@@ -7,7 +7,7 @@ use common::api::ApplicationView;
 use common::api::logs::{LogEntry, LogLine, LogSearch};
 use common::time::{Span, Timestamp};
 use futures_util::{FutureExt as _, StreamExt as _};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use node::tls::wall_clock;
 
 use super::period::Period;
@@ -30,8 +30,8 @@ const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch> {
     let since = arguments.since.as_deref();
     let until = arguments.until.as_deref();
-    let Period { since, until } =
-        period::parse(since, until, &Zoned::now()).map_err(|reason| CommandError::usage("search the logs", reason))?;
+    let Period { since, until } = period::parse(since, until, &ZonedDateTime::now())
+        .map_err(|reason| CommandError::usage("search the logs", reason))?;
 
     let is_filtered = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
     let is_unlimited = since.is_some() || (is_filtered && !arguments.follow);

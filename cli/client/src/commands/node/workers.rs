@@ -1,7 +1,6 @@
 //! The finishing workers that a drain or a reboot waits for, and `pm node stop-workers`, which ends that wait.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use common::api::NodeView;
@@ -64,7 +63,7 @@ impl WorkerNotices {
 }
 
 /// Names the workers that a node waits for before its reboot, until the caller drops the future.
-pub(crate) async fn print_waits(connection: &Connection, node: NodeId) -> Infallible {
+pub(crate) async fn print_waits(connection: &Connection, node: NodeId) -> ! {
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut notices = WorkerNotices::default();
     loop {

@@ -6,7 +6,7 @@ use common::api::recovery::{ARCHIVE, ArchiveView, RecoveryWindow};
 use common::manifest::service::POSTGRES;
 use common::size::ByteSize;
 use common::time::Timestamp;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::civil::{DateTime, Time};
 
 use super::orders::ApplicationService;
@@ -34,7 +34,7 @@ pub(super) async fn parse_recoverable_time(
 
     let to = match text {
         LATEST_KEYWORD => archive.latest.unwrap_or(last_window.until),
-        _ => parse(text, &Zoned::now()).map_err(|reason| CommandError::usage(&action, reason))?,
+        _ => parse(text, &ZonedDateTime::now()).map_err(|reason| CommandError::usage(&action, reason))?,
     };
     if !archive.windows.iter().any(|window| window.contains(to)) {
         let error = failed(format!("its archive does not contain {}", local(to)));
@@ -90,7 +90,7 @@ fn describe(windows: &[RecoveryWindow]) -> String {
 }
 
 /// Reads a past time. Without an offset, it is in the time zone of `now`, and without a date, it is today.
-fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+fn parse(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     let exact = match text.parse::<jiff::Timestamp>() {
         Ok(exact) => exact,
         Err(_) => parse_without_offset(text, now)?,
@@ -104,7 +104,7 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
 }
 
 /// Reads a time of day, with or without a date, in the time zone of `now`.
-fn parse_without_offset(text: &str, now: &Zoned) -> Result<jiff::Timestamp, String> {
+fn parse_without_offset(text: &str, now: &ZonedDateTime) -> Result<jiff::Timestamp, String> {
     // Without a colon, `14` would be a time, and a date would be its midnight.
     let civil = if text.contains(':') {
         let today = |_| text.parse::<Time>().map(|time| now.date().to_datetime(time));
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn times_default_to_today_in_the_local_time_zone() {
-        let now: Zoned = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
         let read = |text: &str| parse(text, &now).map(|time| time.to_string());
 
         for (text, expected) in [

@@ -1,7 +1,7 @@
 //! Tests with programs that cannot be executed, as users deploy them.
 
 use std::fs::Permissions;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 
 use common::application::StopSignal;
 use common::id::InstanceId;

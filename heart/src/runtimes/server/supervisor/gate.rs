@@ -3,7 +3,6 @@
 //! Without a lease, clients wait, because the lease is often renewed a moment later. Replication needs no lease,
 //! because the lease depends on replication.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -40,7 +39,7 @@ pub(super) const NO_LEASE: &str = "this server has stopped serving, because neit
     confirms that it is still the primary; if the standby is dead, run `pm service force-primary` on this machine";
 
 /// Listens on the allocated port once the server is ready. Returns only if listening is impossible.
-pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infallible> {
+pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<!> {
     // The heart takes an open port as a successful start. Servers with a partner must be reachable earlier.
     let is_due = |access: &super::member::Access| access.is_ready || member.duty() != Some(ServerDuty::Single);
     member.access.subscribe().wait_for(is_due).await.map_err(io::Error::other)?;
@@ -48,7 +47,7 @@ pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infalli
 }
 
 /// Listens on the allocated port at once, for a server that already has clients. They wait until the server is ready.
-pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
+pub(super) async fn serve(member: &Arc<Member>) -> io::Result<!> {
     let port = member.settings.port;
     let listeners = if member.settings.is_local {
         let ipv4 = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;

@@ -1,6 +1,5 @@
 //! The work of a primary: takes over if it was a standby, then watches its own standby and renews its lease.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ const PROBE_QUERY: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint, 
     FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming'";
 
 /// Serves as the primary. Returns if PostgreSQL ends or cannot start.
-pub(super) async fn serve(member: &Arc<Member>, postgres: &mut Postgres, duty: ServerDuty) -> io::Result<Infallible> {
+pub(super) async fn serve(member: &Arc<Member>, postgres: &mut Postgres, duty: ServerDuty) -> io::Result<!> {
     let process = postgres.start(member, mode(duty, member.is_forced())).await?;
     let work = async {
         if !member.access.borrow().is_ready {

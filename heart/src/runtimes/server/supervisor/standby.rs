@@ -1,6 +1,5 @@
 //! The work of a server that is not the primary: follows the primary, or deletes its own data.
 
-use std::convert::Infallible;
 use std::fs;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ const PROGRESS_QUERY: &str =
     "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 
 /// Streams from the primary, and first copies its data if necessary.
-pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
+pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Partner) -> ! {
     step_down(member, postgres).await;
     let mut can_stream = true;
 
@@ -79,7 +78,7 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
 }
 
 /// Stops while the primary gets other data. This copy stays until a new one is complete.
-pub(super) async fn halt(member: &Member, postgres: &mut Postgres) -> Infallible {
+pub(super) async fn halt(member: &Member, postgres: &mut Postgres) -> ! {
     step_down(member, postgres).await;
     member.set_stage(ServerStage::Halted);
 
@@ -87,7 +86,7 @@ pub(super) async fn halt(member: &Member, postgres: &mut Postgres) -> Infallible
 }
 
 /// Deletes the data, once the primary has responded.
-pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
+pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Partner) -> ! {
     step_down(member, postgres).await;
     let lineage = wait_for_primary(member, primary).await;
 
@@ -170,7 +169,7 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
 }
 
 /// Keeps the log of the last minutes, so that the archive can continue here after a failover.
-async fn keep_recent_log(member: &Member) -> Infallible {
+async fn keep_recent_log(member: &Member) -> ! {
     let create = "SELECT pg_create_physical_replication_slot($1, true) \
         WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
     let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \

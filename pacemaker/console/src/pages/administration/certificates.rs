@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{CERTIFICATES_PATH, dns, frame};
@@ -89,7 +89,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         .fixed(dns::provider_form()))
 }
 
-fn hostname_form() -> Markup {
+fn hostname_form() -> Html {
     let domain = field("Domain", "hostname")
         .placeholder("apps.example.com")
         .required()
@@ -98,7 +98,7 @@ fn hostname_form() -> Markup {
 }
 
 /// The forms that set the authority and add a certificate. `directory` is the current authority's ACME directory.
-fn certificate_forms(directory: Option<&str>) -> Markup {
+fn certificate_forms(directory: Option<&str>) -> Html {
     html! {
         (fields_form("/admin/certificates/authority", "Use this authority", &[
             field("ACME directory", "directory")

@@ -2,7 +2,7 @@
 
 use common::api::dns::{DnsProvider, DnsZoneRequest, DnsZoneView, REMOVE, SET};
 use common::secret::Secret;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::CERTIFICATES_PATH;
@@ -10,7 +10,7 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, parse, table};
 use crate::page::{FormResponse, redirect};
 
-pub(super) fn zones(views: &[DnsZoneView]) -> Markup {
+pub(super) fn zones(views: &[DnsZoneView]) -> Html {
     let rows = views.iter().map(|view| {
         let question = format!("Forget the provider of {}?", view.zone);
         html! {
@@ -26,7 +26,7 @@ pub(super) fn zones(views: &[DnsZoneView]) -> Markup {
     }
 }
 
-pub(super) fn provider_form() -> Markup {
+pub(super) fn provider_form() -> Html {
     let providers = [
         ("cloudflare", "Cloudflare"),
         ("hetzner", "Hetzner"),

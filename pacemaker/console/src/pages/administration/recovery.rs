@@ -6,7 +6,7 @@ use axum::Router;
 use common::api::proofs::{ApplicationRecovery, REPORT, RecoveryReport};
 use common::api::{ApplicationFilter, NoQuery};
 use common::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame;
 use crate::Console;
@@ -27,7 +27,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (rights, report) = tokio::join!(visitor.rights(), visitor.get(&REPORT, (), &filter));
     let report = report?;
 
-    let rows: Vec<Markup> = report.applications.iter().map(row).collect();
+    let rows: Vec<Html> = report.applications.iter().map(row).collect();
     Ok(frame(&rights?, PATH).fixed(html! {
         h2 { "Recovery report" }
         p .hint { (report.cluster) ", " (exact(report.at)) }
@@ -44,7 +44,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     }))
 }
 
-fn row(application: &ApplicationRecovery) -> Markup {
+fn row(application: &ApplicationRecovery) -> Html {
     html! {
         th scope="row" {
             a href={ "/apps/" (application.id) "/recovery" } { (application.name) }

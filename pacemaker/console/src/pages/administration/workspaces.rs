@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::frame;
@@ -126,7 +126,7 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
         .fixed(other_forms))
 }
 
-fn limits_form(workspace: &Workspace, path: &str) -> Markup {
+fn limits_form(workspace: &Workspace, path: &str) -> Html {
     let WorkspaceLimits { instances, memory, services } = workspace.limits;
     let instances = instances.map(|count| count.to_string()).unwrap_or_default();
     let memory = memory.map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
@@ -142,7 +142,7 @@ fn limits_form(workspace: &Workspace, path: &str) -> Markup {
     }
 }
 
-fn variables(workspace: &Workspace, path: &str) -> Markup {
+fn variables(workspace: &Workspace, path: &str) -> Html {
     let plain = workspace.variables.iter().map(|(name, value)| (name, Some(value)));
     let secrets = workspace.secrets.iter().map(|name| (name, None));
     let rows = plain.chain(secrets).map(|(name, value)| {

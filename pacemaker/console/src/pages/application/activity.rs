@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{MYSQL, POSTGRES};
 use common::size::ByteSize;
 use common::time::latency;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
@@ -30,14 +30,14 @@ fn holds_lock(activity: &DatabaseActivity, session: &SlowSession) -> bool {
     activity.slow.iter().any(|other| other.blocked_by.contains(&session.process))
 }
 
-fn end_button(app: &ApplicationPage, service: &ServiceName, session: &SlowSession) -> Markup {
+fn end_button(app: &ApplicationPage, service: &ServiceName, session: &SlowSession) -> Html {
     let process = session.process;
     let path = app.path(&format!("/services/{service}/sessions/{process}/end"));
     action(&path, "End session", &end_session_question(process), &[])
 }
 
 /// The rows for the list of a service's facts.
-pub(super) fn facts(activity: &DatabaseActivity) -> Markup {
+pub(super) fn facts(activity: &DatabaseActivity) -> Html {
     html! {
         dt { "Connections" } dd { (activity.connections) " of " (activity.connections_max) }
         @if let Some(lag) = activity.lag_bytes { dt { "Standby lag" } dd { (ByteSize(lag)) " left to apply" } }
@@ -45,7 +45,7 @@ pub(super) fn facts(activity: &DatabaseActivity) -> Markup {
 }
 
 /// The tables of sessions, queries and tables. Those without rows are left out.
-pub(super) fn tables(app: &ApplicationPage, service: &ServiceName, activity: &DatabaseActivity) -> Markup {
+pub(super) fn tables(app: &ApplicationPage, service: &ServiceName, activity: &DatabaseActivity) -> Html {
     html! {
         @if !activity.slow.is_empty() {
             h3 { "Slow sessions" }
@@ -77,7 +77,7 @@ pub(super) fn tables(app: &ApplicationPage, service: &ServiceName, activity: &Da
     }
 }
 
-fn session_cells(activity: &DatabaseActivity, session: &SlowSession) -> Markup {
+fn session_cells(activity: &DatabaseActivity, session: &SlowSession) -> Html {
     let is_waiting = !session.blocked_by.is_empty();
     let (tone, label) = if is_waiting {
         (Tone::Odd, "Waiting for a lock")
@@ -100,7 +100,7 @@ fn session_cells(activity: &DatabaseActivity, session: &SlowSession) -> Markup {
     }
 }
 
-fn query_row(cost: &QueryCost) -> Markup {
+fn query_row(cost: &QueryCost) -> Html {
     let average_micros = cost.total.0.saturating_mul(1000) / cost.calls.max(1);
     html! {
         tr {
@@ -112,7 +112,7 @@ fn query_row(cost: &QueryCost) -> Markup {
     }
 }
 
-fn table_row(usage: &TableUsage) -> Markup {
+fn table_row(usage: &TableUsage) -> Html {
     // An offered server cannot measure a locked table, and has no estimate before it has analyzed the table.
     let is_size_known = usage.bytes > 0 || usage.rows == 0;
     html! {

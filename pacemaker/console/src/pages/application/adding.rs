@@ -6,7 +6,7 @@ use common::api::{ApplicationFilter, NoQuery, offers};
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, KINDS};
 use common::rights::UserRole;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
@@ -20,7 +20,7 @@ fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// The forms that add a service.
-pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
+pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Html> {
     let filter = ApplicationFilter::default();
     let (offers, applications) =
         tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &filter));

@@ -5,7 +5,7 @@ use common::api::repositories::{FetchView, VIEW as REPOSITORY};
 use common::api::runs::CommandOrigin;
 use common::api::{NoQuery, WatchQuery, jobs, protection};
 use common::forge::held::HoldCause;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node::tls::wall_clock;
 
 use super::ApplicationPage;
@@ -13,13 +13,13 @@ use super::job::failure_box;
 use crate::api_calls::Visitor;
 use crate::labels::{current, time};
 use crate::output::{cause, tail};
-use crate::page::{EMPTY, advice, sentence};
+use crate::page::{EMPTY, advice, is_blank, sentence};
 use crate::pages::approvals;
 use crate::pages::new_application::repository::fetch_failure;
 use crate::remedies;
 
 /// Renders all alert boxes; empty if nothing is wrong.
-pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Html {
     let (protection, problems, fetch_failure) = tokio::join!(
         visitor.best_effort(visitor.get(&protection::VIEW, app.view.id, &NoQuery {})),
         problem_boxes(visitor, app),
@@ -29,7 +29,7 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Markup {
 
     html! {
         (problems) (fetch_failure)
-        @if fetch_failure.0.is_empty() { (held_commit(app)) }
+        @if is_blank(&fetch_failure) { (held_commit(app)) }
         @if let Some(protection) = protection.filter(|view| view.since.is_some()) {
             (approvals::waiting(&protection.requests))
             p .hint { "This application is protected. " a href=(app.path("/protection")) { "View its points" } }
@@ -45,7 +45,7 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage) -> Markup {
 
 /// A note for everything that runs besides the current instances, for each instance that was killed, and for files
 /// that were set aside.
-fn background_work(app: &ApplicationPage) -> Markup {
+fn background_work(app: &ApplicationPage) -> Html {
     let view = &app.view;
     let argument = format!("{} --workspace {}", view.name, view.workspace);
 
@@ -79,7 +79,7 @@ fn background_work(app: &ApplicationPage) -> Markup {
 }
 
 /// Why the newest commit of the branch is not live, with the button that deploys the commit if that can help.
-pub(super) fn held_commit(app: &ApplicationPage) -> Markup {
+pub(super) fn held_commit(app: &ApplicationPage) -> Html {
     html! { @if let Some(held) = &app.view.held_commit { section .note {
         p { (sentence(&held.reason)) }
         @if app.may_change() { div .actions {
@@ -92,7 +92,7 @@ pub(super) fn held_commit(app: &ApplicationPage) -> Markup {
 }
 
 /// Why the repository of a new application could not be deployed.
-async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Html {
     if !app.view.versions.is_empty() || !app.may_change() {
         return EMPTY;
     }
@@ -110,7 +110,7 @@ async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
 }
 
 /// A box for each problem that is not just advice, worst first.
-async fn problem_boxes(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+async fn problem_boxes(visitor: &Visitor, app: &ApplicationPage) -> Html {
     let mut boxes = Vec::new();
     for problem in &app.problems {
         if problem.severity != ProblemSeverity::Advice {
@@ -121,12 +121,12 @@ async fn problem_boxes(visitor: &Visitor, app: &ApplicationPage) -> Markup {
 }
 
 /// The boxes of the databases whose queries wait for a lock, for the top of the Data page.
-pub(super) fn lock_boxes(app: &ApplicationPage) -> Markup {
+pub(super) fn lock_boxes(app: &ApplicationPage) -> Html {
     let locks = app.problems.iter().filter(|problem| problem.kind == ProblemKind::Lock);
     html! { @for problem in locks { (problem_box(app, problem)) } }
 }
 
-fn problem_box(app: &ApplicationPage, problem: &ApplicationProblem) -> Markup {
+fn problem_box(app: &ApplicationPage, problem: &ApplicationProblem) -> Html {
     html! {
         section .trouble {
             h2 { (remedies::title(problem)) @if let Some(at) = problem.at { " (" (time(at)) ")" } }
@@ -140,7 +140,7 @@ fn problem_box(app: &ApplicationPage, problem: &ApplicationProblem) -> Markup {
 
 /// The box of a failed deployment, as on the page of its job: it has the form for missing variables. None for another
 /// problem, and if the job cannot be read.
-async fn deployment_box(visitor: &Visitor, app: &ApplicationPage, problem: &ApplicationProblem) -> Option<Markup> {
+async fn deployment_box(visitor: &Visitor, app: &ApplicationPage, problem: &ApplicationProblem) -> Option<Html> {
     if problem.kind != ProblemKind::FailedDeployment {
         return None;
     }

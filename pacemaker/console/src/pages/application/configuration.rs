@@ -13,7 +13,7 @@ use common::api::{ApplicationFilter, NoQuery};
 use common::application::HOME;
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
@@ -148,7 +148,7 @@ fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
 }
 
 /// A form with these fields, whose changes are always reviewed.
-fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Markup) -> Markup {
+fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Html) -> Html {
     html! {
         form .stack method="post" action=(app.path("/configuration")) {
             input type="hidden" name=(INITIAL_VALUES_FIELD) value=(serde_json::json!(fields));
@@ -159,7 +159,7 @@ fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Markup) -> Ma
     }
 }
 
-fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Markup {
+fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Html {
     html! {
         section .card {
             h2 { (title) }
@@ -175,7 +175,7 @@ fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Mark
 }
 
 /// The form for the page Access.
-pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
+pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Html> {
     let mut fields = read(visitor, app).await?;
     fields.retain(|name, _| SHARED_SETTINGS[1..].iter().any(|setting| setting.name == name));
     Ok(reviewed_form(app, &fields, &shared_card("Who gets in", &SHARED_SETTINGS[1..], &fields)))

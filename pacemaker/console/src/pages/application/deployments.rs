@@ -10,7 +10,7 @@ use common::api::{JobFilter, NoQuery, VersionAction, VersionState, VersionView, 
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobKind, JobState};
 use common::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::job::headline;
 use super::{ApplicationPage, alerts, moved_to, redirect_to_job};
@@ -73,7 +73,7 @@ struct Creation<'a> {
     by: Option<&'a str>,
 }
 
-fn entry(status: &Markup, text: &Markup, creation: Creation<'_>, actions: &Markup) -> Markup {
+fn entry(status: &Html, text: &Html, creation: Creation<'_>, actions: &Html) -> Html {
     let Creation { at, by } = creation;
     html! {
         li {
@@ -86,7 +86,7 @@ fn entry(status: &Markup, text: &Markup, creation: Creation<'_>, actions: &Marku
 }
 
 /// The entry of a release in a list.
-pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: &[Job]) -> Markup {
+pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: &[Job]) -> Html {
     let job = jobs.iter().find(|job| release.is_made_by(job));
     let share = app.view.weight.filter(|weight| weight.version == release.number);
     let untried_job_state = if release.is_untried { job.map(|job| job.state) } else { None };
@@ -150,7 +150,7 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
 }
 
 /// The actions on a release that is not current.
-fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
+fn actions(app: &ApplicationPage, release: &VersionView) -> Html {
     let view = &app.view;
     let number = release.number.to_string();
     let path = |action: VersionAction| app.path(&format!("/versions/{number}/{action}"));

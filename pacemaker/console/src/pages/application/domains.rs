@@ -8,7 +8,7 @@ use axum::response::Redirect;
 use common::api::NoQuery;
 use common::api::domains::{ADD, AddDomain, CHECK, DomainSource, DomainView, LIST, REMOVE};
 use common::id::{ApplicationId, HostPattern};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node::hostname;
 use node::tls::wall_clock;
 use serde::Deserialize;
@@ -70,8 +70,8 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
-    let action_form = |action: &str, button: Markup| {
+fn row(app: &ApplicationPage, domain: &DomainView) -> Html {
+    let action_form = |action: &str, button: Html| {
         let question = format!("Remove {}? Requests to it will fail.", domain.name);
         html! {
             form method="post" action=(app.path(&format!("/domains/{action}"))) {

@@ -15,7 +15,7 @@ use common::api::services::{FOLDER_ENTRIES_MAX, FolderEntry};
 use common::id::{ApplicationId, ServiceName};
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::ApplicationPage;
@@ -57,10 +57,10 @@ struct Folder<'a> {
 }
 
 impl Folder<'_> {
-    fn render(&self) -> Markup {
+    fn render(&self) -> Html {
         let path = self.path;
         let parents = path.match_indices('/').map(|(end, _)| &path[..=end]);
-        let rows: Vec<Markup> = self.entries.iter().map(|entry| self.row(entry)).collect();
+        let rows: Vec<Html> = self.entries.iter().map(|entry| self.row(entry)).collect();
 
         html! {
             h2 .value {
@@ -80,7 +80,7 @@ impl Folder<'_> {
         }
     }
 
-    fn row(&self, entry: &FolderEntry) -> Markup {
+    fn row(&self, entry: &FolderEntry) -> Html {
         let path = format!("{}{}", self.path, entry.name);
         let restore_button = self.backup.map(|number| {
             let question = format!(

@@ -11,7 +11,7 @@ use common::id::{JobId, VersionNumber};
 use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::plan::{PlanItem, PlanItemKind};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ApplicationPage, rehearsal, variables};
 use crate::Console;
@@ -102,7 +102,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
 }
 
 /// The result or the failure; empty while the job runs.
-async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Markup {
+async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Html {
     let job = &view.job;
     if job.kind == JobKind::Rehearse
         && let Some(results) = rehearsal::results(visitor, app, job.id).await
@@ -152,7 +152,7 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
 
 /// The button that retries new code which failed just before the variables were changed. The change of the variables
 /// has restarted the old code.
-fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
+fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Html {
     let view = &app.view;
     let number = earlier.version_number;
     let has_failed = earlier.kind == JobKind::Deploy && earlier.state == JobState::Failed;
@@ -173,7 +173,7 @@ fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
 }
 
 /// The rows with the answers that a recipe has made its first account from.
-async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+async fn account(visitor: &Visitor, app: &ApplicationPage) -> Html {
     let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await;
     let settings = settings.inspect_err(|refusal| refusal.log_if_unexpected("settings")).unwrap_or_default();
     html! {
@@ -214,8 +214,8 @@ pub(super) fn failure_box(
     app: &ApplicationPage,
     (job, failure): (&Job, &JobFailure),
     findings: &[PlanItem],
-    more_buttons: &Markup,
-) -> Markup {
+    more_buttons: &Html,
+) -> Html {
     let id = Some(app.view.id);
     let (remedy, missing_variables) = remedy(app, job, &failure.output_tail).unwrap_or_default();
 

@@ -14,7 +14,7 @@ use common::id::ApplicationId;
 use common::time::Span;
 use futures_util::future::join_all;
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::timeout;
 
 use self::search::{FoundLines, time};
@@ -118,7 +118,7 @@ fn link(path: &str, filter: &Filter, parameter: (&str, &str)) -> String {
     format!("{path}?{}", serde_urlencoded::to_string(query).unwrap_or_default())
 }
 
-fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
+fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Html {
     let page = app.path("/logs");
     // Lines with the time of the first line may not all be on this page, so the earlier page repeats them.
     let earlier = match (found.lines.first(), found.lines.last()) {
@@ -144,7 +144,7 @@ fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup
     }
 }
 
-fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
+fn fields(app: &ApplicationPage, filter: &Filter) -> Html {
     let sources = follow::sources(&app.view, SourceSelection::All);
     let mut types: Vec<&str> = sources.iter().map(|source| source.instance_type.as_str()).collect();
     types.sort_unstable();

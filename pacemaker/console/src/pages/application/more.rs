@@ -11,7 +11,7 @@ use common::id::{ApplicationId, WorkspaceStub};
 use common::rights::UserRole;
 use common::workspace::Workspace;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
@@ -80,7 +80,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn other_workspaces(app: &ApplicationPage, targets: &[&Workspace]) -> Markup {
+fn other_workspaces(app: &ApplicationPage, targets: &[&Workspace]) -> Html {
     let choice = |label| {
         html! {
             select name="workspace" aria-label=(label) {

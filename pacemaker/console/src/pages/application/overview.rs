@@ -14,7 +14,7 @@ use common::id::{ApplicationId, InstanceId, InstanceTypeName};
 use common::instance::{InstanceGoal, InstanceState};
 use common::size::ByteSize;
 use common::time::{Span, latency};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node::tls::wall_clock;
 use serde::Deserialize;
 
@@ -121,7 +121,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         .live("timeline", timeline))
 }
 
-fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView]) -> Markup {
+fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView]) -> Html {
     let series = statistics.and_then(|statistics| statistics.series.first());
     let all_points = series.map(|series| series.points.as_slice()).unwrap_or_default();
     let points = fitted(all_points, |point| point.requests > 0 || is_measured(point));
@@ -190,7 +190,7 @@ fn instance_usage(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point>
         .collect()
 }
 
-fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Markup {
+fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Html {
     let has_instances = |version: &VersionView| {
         version
             .instance_types
@@ -225,7 +225,7 @@ fn type_card(
     version: &VersionView,
     instance_type: &InstanceTypeView,
     usage: &BTreeMap<InstanceId, Point>,
-) -> Markup {
+) -> Html {
     let may_scale = app.may_change() && version.is_current;
     html! {
         section .card {
@@ -257,7 +257,7 @@ fn type_card(
     }
 }
 
-fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Markup {
+fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Html {
     let is_finishing = app.view.is_finishing(instance.id);
     let label = if instance.is_completed {
         "completed".to_owned()

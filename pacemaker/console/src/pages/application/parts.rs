@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use common::api::InstanceTypeView;
 use common::api::applications::ServiceView;
 use common::manifest::service::database;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ApplicationPage;
 use super::test_restores::failure_mark;
@@ -13,7 +13,7 @@ use crate::fields::joined;
 use crate::icons::{icon, release_icon, service_icon};
 use crate::labels::{Tone, current, state, time, type_state, wrapping};
 
-pub(super) fn parts(app: &ApplicationPage) -> Markup {
+pub(super) fn parts(app: &ApplicationPage) -> Html {
     let view = &app.view;
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
 
@@ -48,7 +48,7 @@ pub(super) fn parts(app: &ApplicationPage) -> Markup {
     }
 }
 
-fn process(instance_type: &InstanceTypeView) -> Markup {
+fn process(instance_type: &InstanceTypeView) -> Html {
     let nodes = Vec::from_iter(instance_type.instances.iter().map(|instance| instance.node).collect::<BTreeSet<_>>());
     html! {
         b { (instance_type.name) } " " (type_state(instance_type))
@@ -66,7 +66,7 @@ pub(super) fn title(service: &ServiceView) -> &str {
     database(kind).map_or(fallback, |database| database.title)
 }
 
-fn data(service: &ServiceView) -> Markup {
+fn data(service: &ServiceView) -> Html {
     html! {
         b { (service.name) } " " span .hint { (title(service)) }
         @if service.missing.is_some() { " " (state(Tone::Bad, "Data missing")) }
@@ -75,7 +75,7 @@ fn data(service: &ServiceView) -> Markup {
 }
 
 /// The time of a service's newest backup, and whether a test has restored it.
-pub(super) fn last_backup(service: &ServiceView) -> Markup {
+pub(super) fn last_backup(service: &ServiceView) -> Html {
     let backups = service.backups.iter().filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
     let Some(last) = backups.max_by_key(|backup| backup.number) else {
         return html! { @if service.belongs_to.is_none() { "No backup yet" } };

@@ -8,7 +8,7 @@ use common::api::protection::{
     Approvers, BEGIN, END, ProtectionView, RETURN, ReturnPoint, ReturnRequest, VIEW, quoted,
 };
 use common::id::ApplicationId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
@@ -43,7 +43,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
+fn protected(app: &ApplicationPage, view: &ProtectionView) -> Html {
     let rows = view.points.iter().rev().map(|point| {
         html! {
             th scope="row" { "Point " (point.number) ", " (time(point.at)) small { (sentence(&point.to_string())) } }
@@ -74,7 +74,7 @@ fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
 }
 
 /// The buttons that restore a return point. The first button is the smallest undo of the changes since that point.
-fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Markup {
+fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Html {
     let path = app.path("/protection/restore");
     let number = point.number.to_string();
     let button = |label: &str, no_data: &str| {

@@ -8,7 +8,7 @@ use common::api::proofs::{ApplicationRecovery, ProofScheduleRequest, REPORT, Rec
 use common::api::{ApplicationFilter, NoQuery};
 use common::id::{ApplicationId, JobId};
 use common::time::Span;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::ApplicationPage;
@@ -41,7 +41,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     Ok(if app.may_change() { page.fixed(schedule_form(&app, recovery.every)) } else { page })
 }
 
-fn card(app: &ApplicationPage, recovery: &ApplicationRecovery) -> Markup {
+fn card(app: &ApplicationPage, recovery: &ApplicationRecovery) -> Html {
     html! {
         section .card {
             div .head {
@@ -68,7 +68,7 @@ fn card(app: &ApplicationPage, recovery: &ApplicationRecovery) -> Markup {
     }
 }
 
-fn job_link(job: JobId) -> Markup {
+fn job_link(job: JobId) -> Html {
     html! { a href={ "/jobs/" (job) } { "job " (job) } }
 }
 
@@ -76,7 +76,7 @@ fn describe_schedule(every: Span) -> String {
     if every == OFF { "Off".to_owned() } else { format!("Every {every}") }
 }
 
-fn schedule_form(app: &ApplicationPage, every: Option<Span>) -> Markup {
+fn schedule_form(app: &ApplicationPage, every: Option<Span>) -> Html {
     let chosen = every.unwrap_or(OFF);
     let intervals: BTreeSet<Span> = INTERVALS.into_iter().chain([OFF, chosen]).collect();
     let options = intervals.into_iter().map(|interval| (interval.0, describe_schedule(interval)));

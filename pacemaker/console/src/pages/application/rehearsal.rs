@@ -11,7 +11,7 @@ use common::api::rehearsals::{
 };
 use common::id::{ApplicationId, JobId, VersionNumber};
 use common::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
@@ -38,7 +38,7 @@ async fn start(visitor: Visitor, id: ApplicationId, form: StartForm) -> PageResu
 }
 
 /// The results of a job so far; none if they are no longer kept.
-pub(super) async fn results(visitor: &Visitor, app: &ApplicationPage, job: JobId) -> Option<Markup> {
+pub(super) async fn results(visitor: &Visitor, app: &ApplicationPage, job: JobId) -> Option<Html> {
     let rehearsals = visitor.get(&LIST, app.view.id, &NoQuery {}).await;
     let rehearsals = rehearsals.inspect_err(|refusal| refusal.log_if_unexpected("rehearsals")).ok()?;
     let rehearsal = rehearsals.iter().find(|rehearsal| rehearsal.job == job)?;
@@ -52,7 +52,7 @@ pub(super) async fn results(visitor: &Visitor, app: &ApplicationPage, job: JobId
 }
 
 /// The verdict with its reasons; empty until there is one.
-fn verdict(app: &ApplicationPage, rehearsal: &Rehearsal) -> Markup {
+fn verdict(app: &ApplicationPage, rehearsal: &Rehearsal) -> Html {
     let Some(verdict) = rehearsal.verdict else {
         return EMPTY;
     };
@@ -94,7 +94,7 @@ fn release_to_deploy(app: &ApplicationPage, rehearsal: &Rehearsal) -> Option<Ver
     rehearsal.release
 }
 
-fn facts(rehearsal: &Rehearsal) -> Markup {
+fn facts(rehearsal: &Rehearsal) -> Html {
     html! { @if !rehearsal.data.is_empty() {
         section .card {
             dl .facts {
@@ -112,7 +112,7 @@ fn facts(rehearsal: &Rehearsal) -> Markup {
     } }
 }
 
-fn data_source(service: &RehearsedService, started: Timestamp) -> Markup {
+fn data_source(service: &RehearsedService, started: Timestamp) -> Html {
     html! {
         code { (service.service) }
         @if let Some((source, at)) = service.source().zip(service.at) {
@@ -123,7 +123,7 @@ fn data_source(service: &RehearsedService, started: Timestamp) -> Markup {
     }
 }
 
-fn pages(rehearsal: &Rehearsal) -> Markup {
+fn pages(rehearsal: &Rehearsal) -> Html {
     if rehearsal.pages.iter().all(|page| page.before.is_none()) {
         return EMPTY;
     }
@@ -145,11 +145,11 @@ fn pages(rehearsal: &Rehearsal) -> Markup {
             }
         }
     };
-    let rows: Vec<Markup> = rehearsal.pages.iter().map(row).collect();
+    let rows: Vec<Html> = rehearsal.pages.iter().map(row).collect();
     html! { section .card { h2 { "Pages" } (table(&headings, &rows, "")) } }
 }
 
-fn response(response: Option<&PageResponse>) -> Markup {
+fn response(response: Option<&PageResponse>) -> Html {
     let Some(response) = response else {
         return html! { small { "Not tried" } };
     };
@@ -164,7 +164,7 @@ fn response(response: Option<&PageResponse>) -> Markup {
 }
 
 /// The things in which the copy differed from production.
-fn limits(rehearsal: &Rehearsal) -> Markup {
+fn limits(rehearsal: &Rehearsal) -> Html {
     html! {
         @if !rehearsal.refused.is_empty() {
             section #refused .card {
@@ -182,6 +182,6 @@ fn limits(rehearsal: &Rehearsal) -> Markup {
     }
 }
 
-fn refused(refusal: &Refusal) -> Markup {
+fn refused(refusal: &Refusal) -> Html {
     html! { code { (refusal.destination) } @if refusal.is_command { " by a command" } @else { " by an instance" } }
 }

@@ -8,7 +8,7 @@ use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, M
 use common::api::{JobFilter, NoQuery, jobs};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use common::repository::ProjectFolder;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, previews};
@@ -77,7 +77,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
     }
 }
 
-fn not_connected(app: &ApplicationPage) -> Markup {
+fn not_connected(app: &ApplicationPage) -> Html {
     let view = &app.view;
     html! {
         div .empty {
@@ -92,7 +92,7 @@ fn not_connected(app: &ApplicationPage) -> Markup {
     }
 }
 
-fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
+fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Html {
     html! {
         @if let Some(held) = &app.view.held_commit {
             p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(&held.reason)) }
@@ -209,7 +209,7 @@ struct RehearsalForm {
     requires_pass: Option<String>,
 }
 
-fn rehearsal_form(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
+fn rehearsal_form(app: &ApplicationPage, repository: &RepositoryView) -> Html {
     let checkbox = |label, name, is_on: bool| field(label, name).value(if is_on { "yes" } else { "" }).checkbox();
     let fields = [
         checkbox("Rehearse each commit on a copy of the data", "rehearses", repository.rehearses),

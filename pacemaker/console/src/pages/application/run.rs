@@ -3,14 +3,14 @@
 use common::api::VersionView;
 use common::api::runs::{START, StartRun};
 use common::id::{ApplicationId, InstanceTypeName};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::FormResponse;
 
-pub(super) fn section(app: &ApplicationPage, release: &VersionView) -> Markup {
+pub(super) fn section(app: &ApplicationPage, release: &VersionView) -> Html {
     html! {
         section .card .below {
             h2 { "Run a command in the background" }

@@ -24,7 +24,7 @@ use common::size::ByteSize;
 use common::time::Timestamp;
 use futures_util::future::join_all;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::parts::{last_backup, title};
@@ -106,7 +106,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 }
 
 /// The buttons for backups of all services together, whose data then fits together.
-fn sets(app: &ApplicationPage) -> Markup {
+fn sets(app: &ApplicationPage) -> Html {
     let services = &app.view.services;
     let own_service_count = services.iter().filter(|service| service.belongs_to.is_none() && service.is_used).count();
 
@@ -157,7 +157,7 @@ fn service_card(
     service: &ServiceView,
     ServiceFigures { size, activity, settings }: ServiceFigures<'_>,
     nodes: &[NodeEntry],
-) -> Markup {
+) -> Html {
     let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
     let may_change = app.may_change() && service.belongs_to.is_none();
 
@@ -205,7 +205,7 @@ fn service_card(
     }
 }
 
-fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&str) -> String) -> Markup {
+fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&str) -> String) -> Html {
     let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
     html! {
         a .button .quiet href=(path("data")) { "Import or restore" }
@@ -223,7 +223,7 @@ fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&st
 }
 
 /// The row with the variable in which programs find a service, and its value.
-fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
+fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Html {
     let service_settings = settings.iter().filter(|setting| setting.service.as_ref() == Some(&service.name));
     html! {
         @if let Some(setting) = service_settings.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
@@ -232,7 +232,7 @@ fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingV
     }
 }
 
-fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Markup {
+fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Html {
     let mut backups: Vec<_> = service.backups.iter().collect();
     backups.sort_by_key(|backup| Reverse(backup.number));
     let is_directory = service.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM);
@@ -300,7 +300,7 @@ fn restore_question(service: &ServiceView, backup: &BackupView) -> String {
     question
 }
 
-fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntry]) -> Markup {
+fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntry]) -> Html {
     let summary = match service.plan {
         Some(BackupPlan { hours, keep }) => {
             let hours = usize::try_from(hours).unwrap_or(usize::MAX);
@@ -351,7 +351,7 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
 }
 
 /// The backup, restore or move that is in progress, or the result of the last one.
-fn task_status(service: &ServiceView) -> Markup {
+fn task_status(service: &ServiceView) -> Html {
     let label = service.under_way.map(|order| match order {
         OrderView::BackUp => "Backing up…",
         OrderView::Restore => "Restoring a backup…",

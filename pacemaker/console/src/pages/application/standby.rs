@@ -5,7 +5,7 @@ use common::api::applications::ServiceView;
 use common::api::data_copies::CopyKind;
 use common::api::standby::{DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
@@ -17,8 +17,8 @@ pub(super) fn section(
     app: &ApplicationPage,
     service: &ServiceView,
     activity: Option<&DatabaseActivity>,
-    first_rows: &Markup,
-) -> Markup {
+    first_rows: &Html,
+) -> Html {
     html! {
         @if let Some(standby) = &service.standby {
             p {
@@ -67,7 +67,7 @@ pub(super) fn section(
 }
 
 /// The button that adds or removes the standby.
-pub(super) fn switch(app: &ApplicationPage, service: &ServiceView) -> Markup {
+pub(super) fn switch(app: &ApplicationPage, service: &ServiceView) -> Html {
     let path = app.path(&format!("/services/{}/standby", service.name));
     let question =
         format!("Remove the standby of {}? It will no longer survive the loss of its machine.", service.name);

@@ -2,19 +2,19 @@
 
 use common::api::applications::ServiceView;
 use common::api::backups::{TestDepth, TestRestore};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::labels::{Tone, state, time};
 use crate::page::sentence;
 
 /// The mark of a backup that has failed its test; none for any other backup.
-pub(super) fn failure_mark(service: &ServiceView, backup: u64) -> Option<Markup> {
+pub(super) fn failure_mark(service: &ServiceView, backup: u64) -> Option<Html> {
     let has_failed = service.tests.iter().any(|test| test.backup == backup && test.failure.is_some());
     has_failed.then(|| state(Tone::Bad, "Test restore failed"))
 }
 
 /// The reason why a test failed, and what to do. Empty if it succeeded.
-pub(super) fn failure_box(test: &TestRestore) -> Markup {
+pub(super) fn failure_box(test: &TestRestore) -> Html {
     let label = match test.depth {
         TestDepth::Schema => "The test restore of the schema of backup",
         TestDepth::Full => "The test restore of backup",

@@ -7,13 +7,13 @@ use common::api::crons::{RUNS, RunFilter};
 use common::api::{ApplicationView, CronRunState, CronRunView, JobFilter};
 use common::job::{Job, JobState};
 use common::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Status, Tone, author, has_crashed, time};
 use crate::output::cause;
-use crate::page::{advice, folded, sentence};
+use crate::page::{advice, folded, is_blank, sentence};
 use crate::pages::jobs::{is_retry, title, tone_of};
 
 /// The number of events to show, and to read from each source.
@@ -29,18 +29,18 @@ struct TimelineEvent {
     tone: Tone,
     caused_by: Option<String>,
     /// The event and its reason.
-    text: Markup,
+    text: Html,
 }
 
 impl TimelineEvent {
     /// A failure that no user caused.
-    const fn failure(at: Timestamp, text: Markup) -> Self {
+    const fn failure(at: Timestamp, text: Html) -> Self {
         Self { at, tone: Tone::Bad, caused_by: None, text }
     }
 }
 
 /// Renders the newest events. `jobs` are the application's jobs, newest first.
-pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
+pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Html {
     let id = app.view.id;
     let change_filter = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
     let run_filter = RunFilter { limit: Some(RUNS_SEARCHED), ..RunFilter::default() };
@@ -69,7 +69,7 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
 
     events.sort_by_key(|event| Reverse(event.at));
     // Show a repeated change, such as a second attempt, as a single event.
-    events.dedup_by(|earlier, later| earlier.text.0 == later.text.0);
+    events.dedup_by_key(|event| event.text.clone().into_string());
     events.truncate(EVENTS_SHOWN.into());
 
     html! {
@@ -80,7 +80,7 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
     }
 }
 
-fn list(events: &[TimelineEvent]) -> Markup {
+fn list(events: &[TimelineEvent]) -> Html {
     html! {
         ol .entries .timeline {
             @for event in events {
@@ -114,7 +114,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
         }
         @if let Some(failure) = &job.failure {
             @let error = cause(&failure.output_tail);
-            small { @if error.0.is_empty() { (advice(&failure.message, Some(view.id))) } @else { (error) } }
+            small { @if is_blank(&error) { (advice(&failure.message, Some(view.id))) } @else { (error) } }
         }
     };
 

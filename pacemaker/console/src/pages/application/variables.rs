@@ -13,7 +13,7 @@ use common::api::settings::{
 use common::credentials::platform_variables;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::secret::Secret;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node::dotenv;
 use serde::Deserialize;
 
@@ -76,7 +76,7 @@ async fn show(visitor: Visitor, id: ApplicationId, suggested: SuggestedVariable)
 }
 
 /// The fields that add a single variable, or the variables of a pasted file.
-fn add_card(app: &ApplicationPage, suggested_name: &str) -> Markup {
+fn add_card(app: &ApplicationPage, suggested_name: &str) -> Html {
     let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
     let choices = types.iter().map(|spec| (spec.name.as_str(), spec.name.as_str()));
 
@@ -102,13 +102,13 @@ fn add_card(app: &ApplicationPage, suggested_name: &str) -> Markup {
     }
 }
 
-fn retry_button() -> Markup {
+fn retry_button() -> Html {
     html! { button .main name="retry" value="yes" { "Save and try again" } }
 }
 
 /// The form for the variables that a failed release lacks. `retry` is that release, if it can replace the current one
 /// without a build.
-pub(super) fn missing_form(app: &ApplicationPage, names: &[String], retry: Option<VersionNumber>) -> Markup {
+pub(super) fn missing_form(app: &ApplicationPage, names: &[String], retry: Option<VersionNumber>) -> Html {
     html! {
         p { "The application needs " @if names.len() == 1 { "this variable:" } @else { "these variables:" } }
         form .fields method="post" action=(app.path("/variables")) {
@@ -133,7 +133,7 @@ fn key(setting: &SettingView) -> String {
     format!("{}/{}", setting.instance_type.as_ref().map_or("", InstanceTypeName::as_str), setting.name)
 }
 
-fn heading(setting: &SettingView) -> Markup {
+fn heading(setting: &SettingView) -> Html {
     html! {
         th scope="row" {
             code { (setting.name) }
@@ -142,7 +142,7 @@ fn heading(setting: &SettingView) -> Markup {
     }
 }
 
-fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
+fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Html {
     let key = key(setting);
     let text = setting.value.as_deref();
 
@@ -164,7 +164,7 @@ fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
 }
 
 /// A value to copy. For a secret, it is a button that fetches the value, which the audit log records.
-pub(super) fn value(app: &ApplicationPage, setting: &SettingView) -> Markup {
+pub(super) fn value(app: &ApplicationPage, setting: &SettingView) -> Html {
     let request = RevealRequest { name: setting.name.clone(), instance_type: setting.instance_type.clone() };
     let path = app.path(&format!("/variables/reveal?{}", serde_urlencoded::to_string(request).unwrap_or_default()));
 

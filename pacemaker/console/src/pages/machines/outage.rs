@@ -2,13 +2,13 @@
 
 use common::api::nodes::{NodeOutage, StoredData};
 use common::node::Node;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::labels::{condition_tone, state, time};
 use crate::page::sentence;
 
 /// `buttons` are the controls for the page that shows the box.
-pub(super) fn outage_box(node: &Node, outage: &NodeOutage, buttons: &Markup) -> Markup {
+pub(super) fn outage_box(node: &Node, outage: &NodeOutage, buttons: &Html) -> Html {
     html! {
         section .trouble {
             h2 { (NodeOutage::headline(node)) }
@@ -34,7 +34,7 @@ pub(super) fn outage_box(node: &Node, outage: &NodeOutage, buttons: &Markup) -> 
 }
 
 /// The data that would be lost with a node.
-pub(super) fn only_copies(data: &[StoredData]) -> Markup {
+pub(super) fn only_copies(data: &[StoredData]) -> Html {
     html! {
         @if !data.is_empty() {
             p { "Only this node has the data of:" }

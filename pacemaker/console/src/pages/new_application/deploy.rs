@@ -13,7 +13,7 @@ use common::api::{JobFilter, jobs};
 use common::id::{ApplicationName, JobId};
 use common::repository::FetchError;
 use common::suggestions::VERSIONS;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::submission::{Deployed, FormValues, Submission};
 use super::{ANSWER_FIELD_PREFIX, Source, plan, repository};
@@ -152,7 +152,7 @@ impl Submission {
             return Outcome::Show(self.show_plan(&story, &notice));
         }
         if self.is_correctable() && !failure.code.is_empty() && failure.code != FetchError::ACCESS_REFUSED {
-            return Outcome::Show(self.show_plan(&story, &failure.render()));
+            return Outcome::Show(self.show_plan(&story, &failure.to_html()));
         }
 
         // Corrections that were typed stay in the form, as hidden fields.
@@ -169,7 +169,7 @@ impl Submission {
         !self.values.has("update") && self.source != Source::Catalog
     }
 
-    fn show_plan(&self, story: &JobStory, notice: &Markup) -> Markup {
+    fn show_plan(&self, story: &JobStory, notice: &Html) -> Html {
         let has_changes = self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
         html! {
             (notice)

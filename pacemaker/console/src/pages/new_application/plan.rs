@@ -3,12 +3,12 @@
 use common::id::ApplicationId;
 use common::manifest::service::KINDS;
 use common::plan::{PlanItem, PlanItemKind, PlanTopic};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Source;
 use super::submission::Submission;
 use crate::fields::field;
-use crate::page::{EMPTY, advice};
+use crate::page::{EMPTY, advice, is_blank};
 
 /// The rows in their order.
 const TOPICS: [(PlanTopic, &str); 6] = [
@@ -21,17 +21,13 @@ const TOPICS: [(PlanTopic, &str); 6] = [
 ];
 
 /// The conclusions by topic, each with the file that it comes from, and then the warnings and the notices.
-pub(in crate::pages) fn rows(
-    plan: &[PlanItem],
-    application: Option<ApplicationId>,
-    form: Option<&Submission>,
-) -> Markup {
+pub(in crate::pages) fn rows(plan: &[PlanItem], application: Option<ApplicationId>, form: Option<&Submission>) -> Html {
     let rows = TOPICS.into_iter().filter_map(|(topic, label)| {
         let is_on_topic =
             |item: &&PlanItem| item.kind == PlanItemKind::Conclusion && item.topic.unwrap_or(PlanTopic::Other) == topic;
         let items: Vec<_> = plan.iter().filter(is_on_topic).collect();
         let fields = form.map_or(EMPTY, |form| corrections(topic, form));
-        if items.is_empty() && fields.0.is_empty() {
+        if items.is_empty() && is_blank(&fields) {
             return None;
         }
 
@@ -44,7 +40,7 @@ pub(in crate::pages) fn rows(
                         @if let Some(file) = &item.file { " " span .tag { (file) } }
                     }
                 }
-                @if !fields.0.is_empty() { div .fields .across { (fields) } }
+                @if !is_blank(&fields) { div .fields .across { (fields) } }
             }
         })
     });
@@ -53,12 +49,12 @@ pub(in crate::pages) fn rows(
 }
 
 /// Formats a conclusion without a full stop, because it is not a sentence, and often ends with a command.
-fn without_stop(text: &str, application: Option<ApplicationId>) -> Markup {
+fn without_stop(text: &str, application: Option<ApplicationId>) -> Html {
     advice(&format!("{text} "), application)
 }
 
 /// The warnings and the notices among these items.
-pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<ApplicationId>) -> Markup {
+pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<ApplicationId>) -> Html {
     let of_kind = |kind| items.iter().filter(move |item| item.kind == kind);
     html! {
         @for item in of_kind(PlanItemKind::Warning) {
@@ -73,7 +69,7 @@ pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<Applicatio
 }
 
 /// The fields for what a row lacks, or has wrong.
-fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
+fn corrections(topic: PlanTopic, form: &Submission) -> Html {
     let filled_field = |label, name| field(label, name).value(form.values.get(name));
     let databases = KINDS.iter().filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
 

@@ -6,7 +6,7 @@ use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationId;
 use common::repository::{FetchError, FetchTask, Keys, ProjectFolder};
 use common::secret::Secret;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::submission::{Deployed, FormValues, Submission};
 use crate::api_calls::{PageResult, Visitor};
@@ -18,7 +18,7 @@ use crate::session;
 use crate::start_command::stored_command;
 
 /// The fields that most repositories do not need.
-pub(super) fn rare_fields(query: &FormValues) -> Markup {
+pub(super) fn rare_fields(query: &FormValues) -> Html {
     html! {
         details .whole open[query.has("directory") || query.has("manifest")] {
             summary { "Repository with several applications" }
@@ -41,7 +41,7 @@ pub(super) fn rare_fields(query: &FormValues) -> Markup {
 }
 
 /// The fields for a token or a deploy key.
-pub(in crate::pages) fn credential_fields() -> Markup {
+pub(in crate::pages) fn credential_fields() -> Html {
     html! {
         div .fields .across {
             (field("Username", "user").hint("For HTTPS."))

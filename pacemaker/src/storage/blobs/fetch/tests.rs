@@ -1,6 +1,5 @@
 //! Tests of fetching, with peers that misbehave.
 
-use futures_util::TryStreamExt as _;
 use tokio::time::timeout;
 
 use super::*;

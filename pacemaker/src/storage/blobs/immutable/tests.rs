@@ -1,6 +1,5 @@
 //! Tests of complete files on one disk.
 
-use std::convert::Infallible;
 use std::path::Path;
 
 use futures_util::stream;
@@ -94,7 +93,7 @@ async fn corrupt_package_fails_before_the_end_of_the_read_and_is_deleted() {
     let digest = Digest::of(&content);
     let size = content.len() as u64;
     for (position, is_read) in [(0, true), (size - 1, true), (READ_BYTES as u64, false)] {
-        let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content.clone()))]);
+        let body = stream::iter([Ok::<_, !>(Bytes::from(content.clone()))]);
         store.receive(&digest, 0, size, body).await.unwrap();
         flip_a_bit(&store.final_path(&digest), position);
 
@@ -163,7 +162,7 @@ async fn put(
     total: u64,
     chunks: &[&[u8]],
 ) -> Result<UploadProgress, ReceiveError> {
-    let chunks: Vec<Result<Bytes, Infallible>> = chunks.iter().map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
+    let chunks: Vec<Result<Bytes, !>> = chunks.iter().map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
     store.receive(digest, offset, total, stream::iter(chunks)).await
 }
 

@@ -9,7 +9,7 @@ use common::api::CronRequest;
 use common::api::crons::{ADD, NewCron, REMOVE};
 use common::cron::{Schedule, Zone};
 use common::id::{ApplicationId, InstanceTypeName};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node::tls::wall_clock;
 use serde::Deserialize;
 
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The form; empty if the visitor cannot add a cron.
-pub(super) fn section(app: &ApplicationPage) -> Markup {
+pub(super) fn section(app: &ApplicationPage) -> Html {
     if !app.may_change() {
         return EMPTY;
     }

@@ -6,7 +6,7 @@ use axum::Router;
 use common::api::crons::{RESUME, START, SUSPEND};
 use common::api::{CronRequest, CronView};
 use common::id::ApplicationId;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ApplicationPage, redirect_back, runs};
 use crate::api_calls::{PageResult, Visitor};
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/crons/resume", form(resume))
 }
 
-pub(super) fn section(app: &ApplicationPage, crons: &[CronView]) -> Markup {
+pub(super) fn section(app: &ApplicationPage, crons: &[CronView]) -> Html {
     html! {
         h2 { "Crons" }
         @if crons.is_empty() {
@@ -41,7 +41,7 @@ pub(super) fn section(app: &ApplicationPage, crons: &[CronView]) -> Markup {
     }
 }
 
-fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
+fn row(app: &ApplicationPage, cron: &CronView) -> Html {
     let runs_query = serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default();
 
     html! {
@@ -68,7 +68,7 @@ fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
     }
 }
 
-fn last_run(app: &ApplicationPage, cron: &CronView) -> Markup {
+fn last_run(app: &ApplicationPage, cron: &CronView) -> Html {
     let Some(run) = &cron.last else {
         return html! { "–" };
     };
@@ -80,7 +80,7 @@ fn last_run(app: &ApplicationPage, cron: &CronView) -> Markup {
     }
 }
 
-fn next_run(cron: &CronView) -> Markup {
+fn next_run(cron: &CronView) -> Html {
     match cron.next {
         Some(next) => time(next),
         None if cron.lacks_type => html! { "Inactive: there is no type " (cron.instance_type) },
@@ -90,7 +90,7 @@ fn next_run(cron: &CronView) -> Markup {
 }
 
 /// The button that runs the cron, and a menu with the rarer actions.
-fn buttons(app: &ApplicationPage, cron: &CronView) -> Markup {
+fn buttons(app: &ApplicationPage, cron: &CronView) -> Html {
     let key = cron.key();
     let button = |verb: &str, label: &str, question: &str| {
         action(&app.path(&format!("/crons/{verb}")), label, question, &[("cron", key.as_str())])

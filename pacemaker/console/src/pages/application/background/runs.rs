@@ -10,7 +10,7 @@ use common::api::crons::{ABORT, RUN};
 use common::api::{CronRunState, CronRunView, NoQuery};
 use common::id::{ApplicationId, RunId};
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ApplicationPage, TAB};
 use crate::Console;
@@ -36,7 +36,7 @@ pub(super) fn path(app: &ApplicationPage, run: RunId) -> String {
 }
 
 /// The list of runs. `cron` is set if the list has only the runs of that cron.
-pub(super) fn section(app: &ApplicationPage, runs: &[CronRunView], cron: Option<&str>) -> Markup {
+pub(super) fn section(app: &ApplicationPage, runs: &[CronRunView], cron: Option<&str>) -> Html {
     html! {
         @if let Some(cron) = cron {
             h2 { "Runs of " (cron) " " a .button .quiet href=(app.path(TAB)) { "Show all" } }
@@ -61,7 +61,7 @@ pub(super) fn section(app: &ApplicationPage, runs: &[CronRunView], cron: Option<
 }
 
 /// The state of a run, with the reason unless it has succeeded.
-pub(super) fn run_state(run: &CronRunView) -> Markup {
+pub(super) fn run_state(run: &CronRunView) -> Html {
     if run.is_aborted {
         return html! { (state(Tone::Odd, "Aborted")) small { (run.outcome) } };
     }
@@ -103,7 +103,7 @@ async fn show(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQuery
         .fixed(log))
 }
 
-fn summary(app: &ApplicationPage, run: &CronRunView) -> Markup {
+fn summary(app: &ApplicationPage, run: &CronRunView) -> Html {
     let button = if run.state.is_final() {
         action(&app.path("/crons/run"), "Run again", "", &[("cron", run.cron.as_str())])
     } else {

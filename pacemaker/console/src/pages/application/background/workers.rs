@@ -3,14 +3,14 @@
 use common::api::{ApplicationView, InstanceTypeView};
 use common::diagnosis::variables_to_set;
 use common::instance::InstanceState;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ApplicationPage;
 use crate::labels::{Tone, current, pluralize, state, time, type_state};
 use crate::output::cause;
 use crate::page::sentence;
 
-pub(super) fn section(app: &ApplicationPage) -> Markup {
+pub(super) fn section(app: &ApplicationPage) -> Html {
     let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
     let workers: Vec<_> = types.iter().filter(|instance_type| instance_type.is_worker).collect();
 
@@ -36,7 +36,7 @@ pub(super) fn section(app: &ApplicationPage) -> Markup {
     }
 }
 
-fn status(view: &ApplicationView, worker: &InstanceTypeView) -> Markup {
+fn status(view: &ApplicationView, worker: &InstanceTypeView) -> Html {
     let is_stopped = view.stopped.is_some() || view.has_older_queue;
     let restarts: usize =
         worker.instances.iter().map(|instance| usize::try_from(instance.restarts).unwrap_or_default()).sum();
@@ -62,7 +62,7 @@ fn status(view: &ApplicationView, worker: &InstanceTypeView) -> Markup {
 }
 
 /// The most recent failure of the worker's instances. An instance forgets a failure once it has run well for a while.
-fn last_error(app: &ApplicationPage, worker: &InstanceTypeView) -> Markup {
+fn last_error(app: &ApplicationPage, worker: &InstanceTypeView) -> Html {
     let failures = worker.instances.iter().filter_map(|instance| Some((instance, instance.failure.as_ref()?)));
     if let Some((instance, failure)) = failures.max_by_key(|(instance, _)| instance.since) {
         return html! {
