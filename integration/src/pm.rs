@@ -10,14 +10,12 @@ use tokio::process::Command;
 
 use crate::waiting::default_timeout;
 
-/// The `pm` that was built with the tests, in the parent of the test executable's directory.
+/// The `pm` that was built with the tests.
 ///
 /// # Errors
 /// When it has not been built.
 pub fn pm_program() -> Result<PathBuf> {
-    let test = std::env::current_exe().context("finding the test executable")?;
-    let program =
-        test.parent().and_then(Path::parent).context("the test executable is in target/<profile>/deps")?.join("pm");
+    let program = testing::built_program("pm");
     ensure!(
         program.is_file(),
         "{} does not exist: build it first with `cargo build` (scripts/test does)",

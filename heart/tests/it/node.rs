@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -300,8 +300,7 @@ pub(crate) async fn eventually<T>(
 
 /// A program among the examples of this crate.
 pub(crate) fn program(name: &str) -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    let path = tests.parent().and_then(Path::parent).unwrap().join("examples").join(name);
+    let path = testing::built_program("examples").join(name);
     assert!(path.exists(), "{} is missing: build the examples", path.display());
     path
 }

@@ -2,12 +2,14 @@
 
 pub mod need;
 mod ports;
+mod programs;
 mod released;
 mod skip;
 mod small_disk;
 mod tier;
 
 pub use ports::{PortRange, reserved_address};
+pub use programs::built_program;
 pub use released::Released;
 pub use skip::{Need, require};
 pub use small_disk::SmallDisk;

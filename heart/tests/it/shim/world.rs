@@ -179,9 +179,7 @@ pub(super) fn write_script(directory: &Path, name: &str, lines: &str) {
 }
 
 pub(crate) fn shim_program() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let profile_directory = test.parent().and_then(Path::parent).unwrap();
-    let program = profile_directory.join("examples/shim");
+    let program = testing::built_program("examples/shim");
     assert!(program.exists(), "{} is missing: build the examples of this crate with its tests", program.display());
     program
 }

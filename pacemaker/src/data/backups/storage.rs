@@ -1,20 +1,18 @@
-//! Writes and reads the bytes of backups, on the pacemakers or in a bucket.
+//! Writes and reads the objects of backups, on the pacemakers or in a bucket.
 
 use std::io;
 
 use common::api::backups::BackupReason;
 use common::api::buckets::ObjectContent;
 use common::assignment::PackageReference;
-use common::digest::Hasher;
 use common::id::{ApplicationId, ServiceName};
 use common::size::ByteSize;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::lookups::scopes::scope_names;
+use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
-use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
 use pacemaker_views::data::backups::limit::BACKUP_MAX_BYTES;
 use pacemaker_views::data::backups::nightly::{self, NO_SPACE, NightlyUsage, nightly_usage};
@@ -22,7 +20,6 @@ use pacemaker_views::data::backups::packs::BucketFolder;
 
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
-use crate::data::backups::packs::{self, PackedBackup};
 use crate::data::bucket::{BucketStore, PROBE_OBJECT, SHORT_TIMEOUT, open_known};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
@@ -97,39 +94,6 @@ impl BackupRunner {
         let key = format!("{prefix}{}-{random}{}{}", due.order.order, kind.suffix(), store.suffix());
         let content = store.write(&key, bytes).await?;
         Ok(stored(content, BackupLocation::Bucket { number, key }))
-    }
-
-    pub(crate) async fn read(&self, backup: &Backup) -> io::Result<Content> {
-        read(&self.context, &self.packages, backup).await
-    }
-
-    /// Reads a whole object to learn its size and digest, because it will become a backup.
-    pub(in crate::data) async fn adopt(&self, location: &BackupLocation) -> io::Result<StoredObject> {
-        let BackupLocation::Bucket { number, key } = location else {
-            return Err(io::Error::other("it is not in a bucket"));
-        };
-        let (mut bytes, trailer) = Trailer::of(self.open(*number)?.bytes(key).await?);
-
-        let mut hasher = Hasher::default();
-        let mut size = 0;
-        while let Some(chunk) = bytes.next().await {
-            let chunk = chunk?;
-            hasher.update(&chunk);
-            size += chunk.len() as u64;
-        }
-
-        let digest = hasher.finish();
-        let mut stored = StoredObject {
-            reading: None,
-            packs: None,
-            restored_size: Some(trailer.unpacked_size(size)),
-            content: PackageReference { digest, size },
-            location: location.clone(),
-        };
-        if ObjectContent::of(key) == Some(ObjectContent::Pack) {
-            packs::adopt(self, *number, key, &mut stored).await?;
-        }
-        Ok(stored)
     }
 
     /// Opens a known bucket.
@@ -251,18 +215,6 @@ pub(in crate::data) const fn content_of(order: &OrderKind) -> ObjectContent {
         | OrderKind::Copy { .. }
         | OrderKind::Move { .. } => ObjectContent::Other,
     }
-}
-
-/// Reads a backup from where it is stored. The files in packs become an uncompressed tar archive.
-pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: &Backup) -> io::Result<Content> {
-    let Some(packed) = PackedBackup::of(context, packages, backup) else {
-        return read_object(context, packages, &backup.content, &backup.place).await;
-    };
-
-    // If the catalog cannot be read, a download gets the reason instead of a response that breaks off.
-    let mut archive = packed.archive(|_| true);
-    let first_chunk = archive.try_next().await?;
-    Ok(stream::iter(first_chunk.map(Ok)).chain(archive).boxed())
 }
 
 /// Reads one stored object. If its bytes differ from what was written, the stream ends with an error.
