@@ -169,7 +169,8 @@ fn run_with_task_grace(script: &str) -> Run {
 
 #[test]
 fn worker_that_handles_the_signal_outlasts_the_short_grace_period() {
-    let run = run_with_task_grace("trap 'sleep 1; echo done; exit' TERM; echo up; sleep 1000 & wait");
+    // A child that is forked with the trap would swallow a signal that arrives before its `exec`.
+    let run = run_with_task_grace("sleep 1000 & trap 'sleep 1; echo done; exit' TERM; echo up; wait");
 
     run.stop();
 
