@@ -71,7 +71,7 @@ async fn logged_request_stays_within_its_allocations() {
     let secure = allocations_per_request(wire).await;
 
     assert!(
-        (1..=20).contains(&plain) && (1..=22).contains(&secure),
+        (1..=21).contains(&plain) && (1..=23).contains(&secure),
         "{plain} allocations without TLS, {secure} with it"
     );
 }

@@ -168,7 +168,7 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         "a trailer with a bare LF",
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n0\r\nx: 1\n\r\n\
           GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
+        Verdict::Refused,
     ),
     ("a lone CR before the request", b"\rGET / HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Refused),
     ("a lone CR in the target", b"GET /a\"\rb HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Refused),
