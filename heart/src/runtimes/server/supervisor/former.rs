@@ -36,7 +36,8 @@ enum Divergence {
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
     let data = &member.settings.data;
     let live = member.live_dir();
-    let is_foreign = !is_superseded(&live, successor) && may_be_foreign(&live, &successor.system);
+    let is_replaced = is_superseded(&live, successor);
+    let is_foreign = !is_replaced && may_be_foreign(&live, &successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE_DIRECTORY}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
@@ -45,7 +46,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     remove_if_present(&data.join(FORCED_FILE))?;
     sync_directory(data)?;
 
-    if !live.exists() || standby_signal(&live).exists() {
+    if is_replaced || !live.exists() || standby_signal(&live).exists() {
         return Ok(false);
     }
 
@@ -73,9 +74,10 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     Ok(false)
 }
 
-/// True for a standby's copy of data that a restore has replaced on the primary, which keeps that data itself.
+/// True for data that a restore has replaced on the primary, which keeps that data itself. A former primary has such
+/// data if the restore ran after a failover.
 pub(super) fn is_superseded(data: &Path, primary: &Lineage) -> bool {
-    if primary.replaced.is_empty() || !standby_signal(data).exists() {
+    if primary.replaced.is_empty() {
         return false;
     }
     control_field(data, SYSTEM_IDENTIFIER_LABEL)
