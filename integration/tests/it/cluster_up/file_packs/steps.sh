@@ -31,7 +31,7 @@ delete_backup() {
 # Deletes random backups until this many are left.
 keep_only() {
     local numbers
-    while numbers=($(ls expected)) && ((${#numbers[@]} > $1)); do
+    while mapfile -t numbers < <(ls expected) && ((${#numbers[@]} > $1)); do
         delete_backup "${numbers[RANDOM % ${#numbers[@]}]}"
     done
 }
@@ -75,7 +75,8 @@ second_backup_sends_only_the_changes() {
 }
 
 lost_packs_heal() {
-    rm $(packs -t) expected/*
+    packs -t | xargs rm
+    rm expected/*
 
     back_up_and_list
 
@@ -134,7 +135,7 @@ backups_continue() {
 }
 
 every_download_is_exact() {
-    for number in $(ls expected); do download_is_exact "$number"; done
+    for number in expected/*; do download_is_exact "${number#*/}"; done
 }
 
 last_backup_follows_that_of_the_cluster() {
@@ -152,7 +153,8 @@ lines_restore_the_last_backup() {
 }
 
 every_restore_is_exact() {
-    for number in $(ls expected); do
+    for path in expected/*; do
+        number=${path#*/}
         pm service restore shop files --backup "$number" --yes
         in_shop list | diff "expected/$number" -
     done
