@@ -14,6 +14,8 @@ replace "$bucket_endpoint" https://s3.example.com
 show 'pm cluster bucket' --with --passphrase-stdin --input $'secret key\nthe passphrase of a guide'
 show 'pm service backup'
 
-eval "$(block sh 1) --yes"
 eval "$(block sh 3)"
+prints 1200 pm service shell shop db <<<'SELECT count(*) FROM orders'
+eval "$(block sh 4) --yes"
+eval "$(block sh 6)"
 pm service restore shop --all --yes

@@ -18,4 +18,4 @@ show 'pm service restore'
 show 'echo'
 grep -q 1200 "$shown"
 show 'pm service restore' --with --yes
-show 'pm service show'
+show 'pm service show' --until 'any time.* since'
