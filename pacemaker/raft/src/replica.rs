@@ -26,7 +26,7 @@ const READERS_TIMEOUT: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct Replica {
     inner: RwLock<ReplicaState>,
-    /// What Raft's thread reads. With `inner`, it would queue behind a writer that waits for slow readers.
+    /// A copy of the few facts that Raft's thread needs, so that slow readers of `inner` cannot delay it.
     summary: RwLock<StateSummary>,
     applied: watch::Sender<Generation>,
     clock: Mutex<Clock>,
