@@ -333,7 +333,8 @@ impl BackupRunner {
             ExportedData::Nothing => stream::empty().boxed(),
             ExportedData::Beginning | ExportedData::All => compress(export.content),
         };
-        let offer = if transfer.is_directory() { PackOffer::find(self, due, destination).await? } else { None };
+        let folder = self.context.read(|state| destination.folder(state, due));
+        let offer = if transfer.is_directory() { PackOffer::find(self, due, folder.clone()).await? } else { None };
         let (report_sender, mut report) = oneshot::channel();
         if transfer.has_client() {
             let input = offer.as_ref().map_or_else(|| stream::empty().boxed(), PackOffer::to_input);
@@ -347,7 +348,7 @@ impl BackupRunner {
 
         let mut stored = match offer {
             Some(offer) => offer.store(self, due, bytes).await?,
-            None => self.store_in(destination, due, content_of(&due.order.kind), bytes).await?,
+            None => self.store_in(folder.as_ref(), due, content_of(&due.order.kind), bytes).await?,
         };
         let BackupReport { consistency, mut warnings } = report.try_recv().unwrap_or_default();
         warnings.extend(export.warning);

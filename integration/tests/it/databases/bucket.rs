@@ -1,5 +1,7 @@
 //! Backups in a bucket, on a server that speaks S3 and stores objects as files.
 
+mod changes;
+
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};

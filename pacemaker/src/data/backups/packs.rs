@@ -6,6 +6,7 @@
 //! user has named. `docs/development/data-internals.md` has the reasons for this design.
 
 mod archive;
+mod frames;
 mod reader;
 pub(crate) mod selection;
 
@@ -20,10 +21,10 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::data::jobs::DueOrder;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::packs::{PackedFiles, StoredPack};
-use pacemaker_views::data::backups::packs::{PackCheck, reusable_packs};
+use pacemaker_views::data::backups::packs::{BucketFolder, PackCheck, reusable_packs};
 
 pub(crate) use self::reader::PackedBackup;
-use super::storage::{Destination, check_size_on_pacemakers, read_object};
+use super::storage::{check_size_on_pacemakers, read_object};
 use crate::data::bucket::{BucketStore, is_lost};
 use crate::data::gzip::peek_is_gzip;
 use crate::data::{BackupRunner, StoredObject};
@@ -31,22 +32,23 @@ use crate::services::Content;
 
 /// The packs that a new backup may refer to.
 pub(in crate::data) struct PackOffer {
-    destination: Destination,
+    /// The place of these packs. The new pack goes there too, even if the cluster gets another bucket meanwhile: a
+    /// cluster that finds a pack in a bucket looks for the earlier packs next to it.
+    folder: Option<BucketFolder>,
     packs: Vec<StoredPack>,
 }
 
 impl PackOffer {
-    /// The sound packs of the last backup at the destination. None while the backup must be a whole archive.
+    /// The sound packs of the last backup in this place. None while the backup must be a whole archive.
     pub(in crate::data) async fn find(
         runner: &BackupRunner,
         due: &DueOrder,
-        destination: Destination,
+        folder: Option<BucketFolder>,
     ) -> io::Result<Option<Self>> {
         if !runner.context.read(|state| state.supports(Feature::FilePacks)) {
             return Ok(None);
         }
 
-        let folder = runner.context.read(|state| destination.folder(state, due));
         let (packs, check) = runner.context.read(|state| reusable_packs(state, due, folder.as_ref()));
         let mut sound = Vec::new();
         for pack in packs {
@@ -58,7 +60,7 @@ impl PackOffer {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Some(Self { destination, packs: sound }))
+        Ok(Some(Self { folder, packs: sound }))
     }
 
     /// The offer as the input of the client.
@@ -85,10 +87,10 @@ impl PackOffer {
         // Upgrade from format 7: its client ignores the offer, and writes a whole archive.
         let (is_archive, bytes) = peek_is_gzip(bytes).await?;
         if is_archive {
-            return runner.store_in(self.destination, due, ObjectContent::Backup, bytes).await;
+            return runner.store_in(self.folder.as_ref(), due, ObjectContent::Backup, bytes).await;
         }
 
-        let mut stored = runner.store_in(self.destination, due, ObjectContent::Pack, bytes).await?;
+        let mut stored = runner.store_in(self.folder.as_ref(), due, ObjectContent::Pack, bytes).await?;
         if let Err(error) = self.complete_record(runner, &mut stored).await {
             delete_refused(runner, &stored.location).await;
             return Err(error);

@@ -39,7 +39,7 @@ pub(in crate::data) enum Destination {
 
 impl Destination {
     /// The folder for the objects of an order. None if the pacemakers store them.
-    pub(super) fn folder(self, state: &State, due: &DueOrder) -> Option<BucketFolder> {
+    pub(in crate::data) fn folder(self, state: &State, due: &DueOrder) -> Option<BucketFolder> {
         if self != Self::Configured {
             return None;
         }
@@ -55,7 +55,8 @@ impl Destination {
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
     pub(in crate::data) async fn store(&self, due: &DueOrder, bytes: Content) -> io::Result<StoredObject> {
-        self.store_in(Destination::Configured, due, content_of(&due.order.kind), bytes).await
+        let folder = self.context.read(|state| Destination::Configured.folder(state, due));
+        self.store_in(folder.as_ref(), due, content_of(&due.order.kind), bytes).await
     }
 
     /// Fails within seconds if a bucket does not respond. An upload would wait for minutes.
@@ -68,9 +69,10 @@ impl BackupRunner {
         }
     }
 
+    /// Stores an object in a folder of a bucket, or on the pacemakers if there is no folder.
     pub(in crate::data) async fn store_in(
         &self,
-        destination: Destination,
+        folder: Option<&BucketFolder>,
         due: &DueOrder,
         kind: ObjectContent,
         bytes: Content,
@@ -84,7 +86,7 @@ impl BackupRunner {
             location,
         };
 
-        let Some(BucketFolder { number, prefix }) = self.context.read(|state| destination.folder(state, due)) else {
+        let Some(&BucketFolder { number, ref prefix }) = folder else {
             return Ok(stored(self.store_on_majority(due, bytes).await?, BackupLocation::Pacemakers));
         };
 

@@ -1,19 +1,17 @@
 //! Reads the catalog of a backup of files, and the bytes of its files from their packs.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 
 use common::assignment::PackageReference;
-use common::file_backups::{CatalogEntry, Extent, PackId, PackTrailer, TRAILER_LENGTH_BYTES};
+use common::file_backups::{CatalogEntry, PackId, PackTrailer, TRAILER_LENGTH_BYTES};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::records::backups::packs::StoredPack;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use tokio_util::io::{ReaderStream, SyncIoBridge};
-use zstd::zstd_safe::{DCtx, ResetDirective};
 
 use super::archive::TarWriter;
+use super::frames::{OpenPacks, PackCopy, damaged, is_damage, with_fallback};
 use crate::context::ClusterContext;
 use crate::data::bucket::open_known;
 use crate::data::seekable::{ReadSeek, SeekableStream};
@@ -44,9 +42,17 @@ struct PackStorage {
 
 impl PackStorage {
     /// Blocks.
-    fn open(&self, content: &PackageReference, place: &BackupLocation) -> io::Result<Box<dyn ReadSeek>> {
+    fn open(
+        &self,
+        content: &PackageReference,
+        place: &BackupLocation,
+        copy: PackCopy,
+    ) -> io::Result<Box<dyn ReadSeek>> {
         if let BackupLocation::Bucket { number, key } = place {
-            return open_known(&self.context, *number)?.open_seekable(key);
+            return match copy {
+                PackCopy::Nearest => open_known(&self.context, *number)?.open_seekable(key),
+                PackCopy::OnPeer => Err(io::ErrorKind::NotFound.into()),
+            };
         }
 
         let packages = self.packages.clone();
@@ -54,7 +60,13 @@ impl PackStorage {
         Ok(Box::new(SeekableStream::new(content.size, move |offset| {
             let packages = packages.clone();
             let package = package.clone();
-            async move { packages.bytes_from(&package, offset).await }.boxed()
+            let download = async move {
+                match copy {
+                    PackCopy::Nearest => packages.bytes_from(&package, offset).await,
+                    PackCopy::OnPeer => Ok(packages.fetches.stream(&package, offset).boxed()),
+                }
+            };
+            download.boxed()
         })))
     }
 }
@@ -87,7 +99,7 @@ impl PackedBackup {
     /// An uncompressed tar archive of the entries for which `is_wanted` is true.
     pub(crate) fn archive(self, is_wanted: impl Fn(&CatalogEntry) -> bool + Send + 'static) -> Content {
         stream_of(move |output| {
-            let mut packs = OpenPacks::new(&self);
+            let mut packs = OpenPacks::new(|id, copy| self.open(id, copy));
             let mut archive = TarWriter::new(output);
             for entry in self.catalog()? {
                 let entry = entry?;
@@ -102,7 +114,7 @@ impl PackedBackup {
     /// The bytes of a regular file.
     pub(crate) fn file(self, entry: CatalogEntry) -> Content {
         stream_of(move |output| {
-            let mut packs = OpenPacks::new(&self);
+            let mut packs = OpenPacks::new(|id, copy| self.open(id, copy));
             let mut end = 0;
             for extent in &entry.extents {
                 io::copy(&mut io::repeat(0).take(extent.offset.saturating_sub(end)), output)?;
@@ -113,23 +125,13 @@ impl PackedBackup {
         })
     }
 
-    fn open(&self, id: PackId) -> io::Result<Box<dyn ReadSeek>> {
+    fn open(&self, id: PackId, copy: PackCopy) -> io::Result<Box<dyn ReadSeek>> {
         let pack = self.packs.iter().find(|pack| pack.id == id).ok_or_else(damaged)?;
-        self.storage.open(&pack.content, &pack.place)
+        self.storage.open(&pack.content, &pack.place, copy)
     }
 
     fn catalog(&self) -> io::Result<impl Iterator<Item = io::Result<CatalogEntry>>> {
-        let mut pack = self.open(self.own)?;
-        let trailer = read_trailer(&mut pack)?;
-
-        // The compressed catalog is small, and a restore must not keep a download of it waiting for hours.
-        let mut catalog = Vec::new();
-        pack.seek(SeekFrom::Start(trailer.catalog_position))?;
-        pack.take(trailer.catalog_length).read_to_end(&mut catalog)?;
-        if catalog.len() as u64 != trailer.catalog_length {
-            return Err(damaged());
-        }
-
+        let catalog = with_fallback(|copy| read_catalog(&mut self.open(self.own, copy)?))?;
         let lines = BufReader::new(zstd::Decoder::with_buffer(io::Cursor::new(catalog))?).lines();
         Ok(lines.map(|line| {
             let entry = line.ok().and_then(|line| serde_json::from_str(&line).ok());
@@ -138,51 +140,17 @@ impl PackedBackup {
     }
 }
 
-/// The packs from which files have been read.
-struct OpenPacks<'a> {
-    backup: &'a PackedBackup,
-    open: BTreeMap<PackId, Box<dyn ReadSeek>>,
-    /// Creating this for each small file would take longer than reading the file.
-    decoder: DCtx<'static>,
-}
+/// The compressed catalog. It is small, and a restore must not keep a download of it waiting for hours. Blocks.
+fn read_catalog(pack: &mut (impl Read + Seek)) -> io::Result<Vec<u8>> {
+    let trailer = read_trailer(pack)?;
+    let mut catalog = Vec::new();
+    pack.seek(SeekFrom::Start(trailer.catalog_position))?;
+    pack.take(trailer.catalog_length).read_to_end(&mut catalog)?;
 
-impl<'a> OpenPacks<'a> {
-    fn new(backup: &'a PackedBackup) -> Self {
-        Self { backup, open: BTreeMap::new(), decoder: DCtx::create() }
-    }
-
-    /// Writes exactly the bytes of an extent, or fails.
-    fn copy(&mut self, extent: &Extent, output: &mut dyn Write) -> io::Result<()> {
-        let pack = match self.open.entry(extent.pack) {
-            Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(vacant) => vacant.insert(self.backup.open(extent.pack)?),
-        };
-        pack.seek(SeekFrom::Start(extent.position))?;
-
-        self.decoder.reset(ResetDirective::SessionOnly).map_err(|_| io::Error::other("could not reset zstd"))?;
-        let mut frames = Frames { bytes: pack.take(extent.length), has_failed: false };
-        let copied = io::copy(&mut zstd::Decoder::with_context(BufReader::new(&mut frames), &mut self.decoder), output);
-        match copied {
-            Ok(size) if size == extent.size => Ok(()),
-            // The download has failed, or the reader of the output has ended.
-            Err(error) if frames.has_failed || error.kind() == io::ErrorKind::BrokenPipe => Err(error),
-            _ => Err(damaged()),
-        }
-    }
-}
-
-/// The frames of an extent. The errors of zstd look like those of a download, so a failed download is recorded here.
-struct Frames<R> {
-    bytes: R,
-    has_failed: bool,
-}
-
-impl<R: Read> Read for Frames<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.bytes.read(buffer);
-        self.has_failed = count.is_err();
-        count
-    }
+    // Damage must show before the first entry is used, while another copy can still take over.
+    let is_intact = catalog.len() as u64 == trailer.catalog_length
+        && zstd::stream::copy_decode(catalog.as_slice(), io::sink()).is_ok();
+    if is_intact { Ok(catalog) } else { Err(damaged()) }
 }
 
 /// The trailer of a pack that was just stored.
@@ -190,7 +158,7 @@ pub(super) async fn read_stored_trailer(runner: &BackupRunner, stored: &StoredOb
     let storage = PackStorage { context: runner.context.clone(), packages: runner.packages.clone() };
     let content = stored.content.clone();
     let place = stored.location.clone();
-    host::blocking(move || read_trailer(&mut storage.open(&content, &place)?)).await
+    host::blocking(move || read_trailer(&mut storage.open(&content, &place, PackCopy::Nearest)?)).await
 }
 
 /// Blocks.
@@ -225,12 +193,5 @@ fn stream_of(work: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'stati
 
 /// Replaces the complaints of the libraries about the bytes. A failed download may succeed if it is repeated.
 fn read_error(error: io::Error) -> io::Error {
-    match error.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(),
-        _ => error,
-    }
-}
-
-fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the backup cannot be read: one of its packs was changed or damaged")
+    if is_damage(&error) { damaged() } else { error }
 }
