@@ -10,6 +10,7 @@
 
 mod assembly;
 mod backup;
+mod hashes;
 mod store;
 mod stream;
 mod tracker;

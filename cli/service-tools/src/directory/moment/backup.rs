@@ -89,7 +89,7 @@ pub(in crate::directory) fn write_pack(source: &BackupSource<'_>, mut output: im
         index.databases.insert(name, TrackedFiles::new(tracker, blocks));
     }
 
-    pack.finish(&catalog::entries(&index), source.earlier, &mut output)?;
+    pack.finish(catalog::entries(&index), source.earlier, &mut output)?;
     output.flush()?;
     if let Err(error) = index.save(source.index) {
         print_notice(&format!("The next backup will send more, because its index could not be saved: {error}."));

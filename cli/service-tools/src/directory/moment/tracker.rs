@@ -3,7 +3,7 @@
 //! A file is read again unless its change time proves that it is the same. A write to a mapped file only sets that time
 //! if its page was clean. So the disk is flushed first, and only times from before that count as proof.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::hashes::BlockHashes;
 use super::{Attributes, BLOCK_BYTES, Block, Entry};
 use crate::directory::kept::sync;
 use crate::directory::part::{FAILURES_MAX, FileFailure, Part};
@@ -81,8 +82,8 @@ struct TrackedFile {
     /// The file's change time (seconds and nanoseconds) and size at the last read, if these values can prove that the
     /// file is unchanged.
     stamp: Option<(i64, i64, u64)>,
-    /// The hashes of the blocks that the copy has, by offset. Elsewhere, it has holes.
-    blocks: BTreeMap<u64, u128>,
+    /// The blocks that the copy has. Elsewhere, it has holes.
+    blocks: BlockHashes,
     attributes: Attributes,
 }
 
@@ -90,6 +91,19 @@ impl Index {
     /// All names, each directory before its content.
     pub(super) fn entries(&self) -> &[Entry] {
         &self.entries
+    }
+
+    /// Overwrites the list of the last pass, because a second list would need as much memory again. Returns true if the
+    /// entry at this position has changed.
+    fn set_entry(&mut self, position: usize, entry: Entry) -> bool {
+        let Some(earlier) = self.entries.get_mut(position) else {
+            self.entries.push(entry);
+            return true;
+        };
+
+        let has_changed = *earlier != entry;
+        *earlier = entry;
+        has_changed
     }
 
     /// The size of each file that has a name, by its number. Only regular files have a size.
@@ -104,7 +118,7 @@ impl Index {
         for block in blocks {
             if let Some(file) = files.get_mut(&block.file) {
                 file.stamp = None;
-                file.blocks.remove(&block.offset);
+                file.blocks.forget(block.offset);
             }
         }
     }
@@ -181,7 +195,7 @@ impl Tracker {
         self.index.files.retain(|_, file| {
             let Some(size) = sizes.get(&file.number) else { return false };
             // Forgets the blocks beyond the end of the file.
-            file.blocks.retain(|offset, _| offset < size);
+            file.blocks.truncate(*size);
             true
         });
         self.index
@@ -238,13 +252,16 @@ impl Tracker {
 
         let mut pending: Vec<_> =
             self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path()))).collect();
-        let mut entries: Vec<Entry> = Vec::new();
+        let mut entry_count = 0;
+        let mut has_changed = false;
         while let Some((path, name, metadata)) = pending.pop() {
             let visited = metadata.and_then(|metadata| {
                 // A directory that cannot be read gets no entry, because it would come back empty.
                 let children = metadata.is_dir().then(|| fs::read_dir(&path)).transpose()?;
                 if !metadata.file_type().is_socket() {
-                    entries.push(self.visit_listed(&path, &name, &metadata, write)?);
+                    let entry = self.visit_listed(&path, &name, &metadata, write)?;
+                    has_changed |= self.index.set_entry(entry_count, entry);
+                    entry_count += 1;
                 }
                 for child in children.into_iter().flatten() {
                     let child = child?;
@@ -270,8 +287,8 @@ impl Tracker {
             }
         }
 
-        let entries_before = std::mem::replace(&mut self.index.entries, entries);
-        let has_changed = self.blocks_written != writes_before || entries_before != self.index.entries;
+        has_changed |= self.blocks_written != writes_before || entry_count < self.index.entries.len();
+        self.index.entries.truncate(entry_count);
         self.has_changed |= has_changed;
         Ok(has_changed)
     }
@@ -378,8 +395,7 @@ impl TrackedFile {
                 Err(Errno::NXIO) => u64::MAX,
                 next_data => next_data? / BLOCK_BYTES * BLOCK_BYTES,
             };
-            offset =
-                self.blocks.range(offset..).next().map_or(next_data, |(next_copied, _)| next_data.min(*next_copied));
+            offset = self.blocks.first_from(offset).map_or(next_data, |next_copied| next_data.min(next_copied));
             if offset >= size {
                 break;
             }
@@ -391,8 +407,7 @@ impl TrackedFile {
                 read => read?,
             }
 
-            let hash = xxh3_128(bytes);
-            if self.blocks.insert(offset, hash) != Some(hash) {
+            if self.blocks.update(offset, xxh3_128(bytes)) {
                 write(Block { file: self.number, offset }, bytes).map_err(io::Error::other)?;
             }
             offset += BLOCK_BYTES;

@@ -58,38 +58,57 @@ impl PackWriter {
     /// Writes the catalog and the trailer.
     pub(super) fn finish(
         self,
-        entries: &[CatalogEntry],
+        entries: impl Iterator<Item = CatalogEntry>,
         earlier: &[EarlierPack],
         output: &mut impl Write,
     ) -> io::Result<()> {
-        let catalog = compress_catalog(entries)?;
+        let mut usage = CatalogUsage::default();
+        let catalog = compress_catalog(entries.inspect(|entry| usage.add(entry)))?;
         output.write_all(&catalog)?;
 
-        let distinct_files = entries.iter().filter(|entry| entry.hard_link.as_ref().is_none_or(|of| *of == entry.path));
-        let extents = || distinct_files.clone().flat_map(|entry| &entry.extents);
-        let used_packs: HashSet<PackId> =
-            entries.iter().flat_map(|entry| &entry.extents).map(|extent| extent.pack).collect();
         let catalog_length = catalog.len() as u64;
-
         let trailer = PackTrailer {
             id: self.id,
             catalog_position: self.position,
             catalog_length,
-            earlier: earlier.iter().filter(|pack| used_packs.contains(&pack.id)).cloned().collect(),
-            restored_bytes: extents().map(|extent| extent.size.next_multiple_of(DISK_BLOCK_BYTES)).sum(),
-            stored_bytes: catalog_length + extents().map(|extent| extent.length).sum::<u64>(),
+            earlier: earlier.iter().filter(|pack| usage.packs.contains(&pack.id)).cloned().collect(),
+            restored_bytes: usage.restored_bytes,
+            stored_bytes: catalog_length + usage.stored_bytes,
         };
         output.write_all(&trailer.to_frame())
     }
 }
 
-fn compress_catalog(entries: &[CatalogEntry]) -> io::Result<Vec<u8>> {
+/// The packs and the space that the files of a catalog use.
+#[derive(Default)]
+struct CatalogUsage {
+    packs: HashSet<PackId>,
+    restored_bytes: u64,
+    stored_bytes: u64,
+}
+
+impl CatalogUsage {
+    fn add(&mut self, entry: &CatalogEntry) {
+        let is_further_name = entry.hard_link.as_ref().is_some_and(|first| *first != entry.path);
+        if is_further_name {
+            return;
+        }
+
+        for extent in &entry.extents {
+            self.packs.insert(extent.pack);
+            self.restored_bytes += extent.size.next_multiple_of(DISK_BLOCK_BYTES);
+            self.stored_bytes += extent.length;
+        }
+    }
+}
+
+fn compress_catalog(entries: impl Iterator<Item = CatalogEntry>) -> io::Result<Vec<u8>> {
     let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
     encoder.include_checksum(true)?;
 
     let mut lines = BufWriter::new(encoder);
     for entry in entries {
-        serde_json::to_writer(&mut lines, entry)?;
+        serde_json::to_writer(&mut lines, &entry)?;
         lines.write_all(b"\n")?;
     }
     lines.into_inner().map_err(io::IntoInnerError::into_error)?.finish()
