@@ -6,10 +6,10 @@
 //! ```
 //! Both are locks, so a task that dies leaves the server running, and nothing is left to happen later.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -22,6 +22,8 @@ const PAUSE_FILE: &str = "pause";
 pub(super) const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The longest wait for PostgreSQL to stop. It has just made a checkpoint.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which an announcement counts. A swap usually needs a second or two from its preparation to its pause.
+const ANNOUNCEMENT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// While this exists, no server uses the data.
 #[derive(Debug)]
@@ -47,6 +49,20 @@ impl Pause {
         }
         Ok(Self { _lock: lock, _request: request })
     }
+}
+
+/// Tells the supervisor in this directory that a pause is likely to follow.
+pub(super) fn announce(directory: &Path) -> io::Result<()> {
+    File::create(directory.join(PAUSE_FILE))?.set_modified(SystemTime::now())
+}
+
+/// True for a while after [`announce`]. Clients wait until the supervisor notices a pause, so it then looks more often.
+pub(super) fn is_announced(directory: &Path) -> bool {
+    // The file does not exist before the first swap.
+    let Ok(announced) = fs::metadata(directory.join(PAUSE_FILE)).and_then(|file| file.modified()) else {
+        return false;
+    };
+    announced.elapsed().is_ok_and(|age| age < ANNOUNCEMENT_LIFETIME)
 }
 
 /// True while a task wants the server in this directory to pause.

@@ -115,7 +115,10 @@ impl ServerCopies<'_> {
         }
 
         let task = CopyTask::Prepare { swap, database: live.database().to_owned() };
-        self.script_task(due, host, &task, &live.script_before_swap(swap.from).await?).await.map(drop)
+        let script = live.script_before_swap(swap.from).await?;
+        // This checkpoint leaves little for the one that precedes the exchange.
+        let (prepared, flushed) = tokio::join!(self.script_task(due, host, &task, &script), live.checkpoint());
+        prepared.and(flushed)
     }
 
     async fn step_exchange(&self, due: &DueOrder, stage: ExchangeStage) -> io::Result<()> {

@@ -18,7 +18,7 @@ use super::places::{LockedCopy, Places, SWAP_FILE};
 use super::recovery::LOCK_OUT_SCRIPT;
 use super::{read_script, run_script};
 use crate::runtimes::server::conversion::convert;
-use crate::runtimes::server::pause::{PAUSE_POLL_INTERVAL, Pause};
+use crate::runtimes::server::pause::{self, PAUSE_POLL_INTERVAL, Pause};
 use crate::runtimes::server::postgres::{
     CONTROL_FILE, REPLACED_FILE, SYSTEM_IDENTIFIER_LABEL, control_field, major_of_data,
 };
@@ -62,7 +62,8 @@ pub(super) fn prepare(places: &Places, swap: FileSwap, database: &str) -> io::Re
 
     record_replaced(&live, &data)?;
     write_private(&data.join(SWAP_FILE), &serde_json::to_vec(&swap)?)?;
-    sync_directory(&data)
+    sync_directory(&data)?;
+    pause::announce(&places.settings.data)
 }
 
 /// Lets a standby of the live data, or of data before it, know that its copy was replaced on purpose.

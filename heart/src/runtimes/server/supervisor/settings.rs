@@ -27,8 +27,8 @@ use tokio::time::Instant;
 use super::choice::PROVEN_FILE;
 use super::member::{Member, log, standby_signal};
 use crate::machine::directories::WorkDirectory;
-use crate::runtimes::server::machine_memory;
 use crate::runtimes::server::postgres::{self, CONTROL_FILE, control_field};
+use crate::runtimes::server::{machine_memory, pause};
 
 /// The file with the settings in PostgreSQL's notation, next to the data.
 pub(super) const CONFIGURATION_FILE: &str = "settings.conf";
@@ -39,6 +39,8 @@ const ASSIGNED_LINK: &str = "settings";
 const CONNECTIONS_LABEL: &str = "max_connections setting:";
 /// The time between two looks at the link, and for a task that needs a pause.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The same time while a pause is announced.
+const ANNOUNCED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest time between two reads of a standby's control file, each of which runs a program.
 const CONTROL_INTERVAL: Duration = Duration::from_secs(3);
 /// The time limit for the standby's response.
@@ -87,7 +89,8 @@ pub(super) async fn until_restart_is_due(member: &Member) {
     let mut control_file = ControlFileWatch { modified: None, read_at: Instant::now() };
     let mut last_error = None;
     loop {
-        host::delay(POLL_INTERVAL).await;
+        let expects_pause = pause::is_announced(&member.settings.data);
+        host::delay(if expects_pause { ANNOUNCED_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         match update(member, &mut control_file).await {
             Ok(true) => return,
             Ok(false) => last_error = None,
