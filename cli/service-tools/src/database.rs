@@ -17,6 +17,7 @@ use common::manifest::service::{DatabaseKind, staging_database};
 use common::toolchain::{DIRECTORY, PROGRAMS_CREDENTIAL};
 use serde_json::{Map, Value};
 
+use self::import::BackupMoment;
 use self::mysql_options::OptionsFile;
 use super::{ClientTask, failed};
 use crate::error::ToolError;
@@ -28,6 +29,8 @@ pub(super) struct Database {
     pub(super) credentials: Map<String, Value>,
     /// True for the live database, which the application uses.
     pub(super) is_live: bool,
+    /// The moment before the backup that undoes an import, if there is such a backup.
+    backup_moment: Option<BackupMoment>,
     /// The file with the password, if the programs do not take it from a variable.
     options: Option<OptionsFile>,
     /// The further variables of the source of an import. None for a database of the application.
@@ -37,7 +40,7 @@ pub(super) struct Database {
 impl Database {
     /// The live database with these credentials.
     pub(super) fn new(protocol: &'static str, kind: &'static DatabaseKind, credentials: Map<String, Value>) -> Self {
-        Self { protocol, kind, credentials, is_live: true, options: None, source_variables: None }
+        Self { protocol, kind, credentials, is_live: true, backup_moment: None, options: None, source_variables: None }
     }
 
     /// A database of the same kind at another provider, which is read with the programs of this database.
@@ -58,6 +61,13 @@ impl Database {
         Ok(self)
     }
 
+    /// Notes the present moment, and then prints a line, after which the user's `pm` makes the backup for an import.
+    pub(super) fn before_backup(mut self) -> Result<Self, ToolError> {
+        self.backup_moment = Some(BackupMoment::now(&self)?);
+        writeln!(io::stdout()).map_err(|error| failed(format!("could not ask for the backup: {error}")))?;
+        Ok(self)
+    }
+
     /// The same server with another database, which this account may use too.
     pub(super) fn with_name(mut self, name: String) -> Self {
         self.credentials.insert("database".to_owned(), name.into());
@@ -75,6 +85,7 @@ impl Database {
     pub(super) fn supports(&self, task: ClientTask) -> bool {
         match task {
             ClientTask::Shell | ClientTask::Url | ClientTask::Connect => true,
+            ClientTask::ImportAfterBackup => self.protocol == "pgsql",
             ClientTask::Export | ClientTask::Import | ClientTask::Backup | ClientTask::Restore | ClientTask::Test => {
                 !self.kind.client.export.is_empty()
             }
@@ -120,7 +131,7 @@ impl Database {
             | ClientTask::TakeOver => Err(failed("the service is not a directory")),
             ClientTask::Export => export::export(self),
             ClientTask::Backup => export::back_up(self),
-            ClientTask::Import => import::import(self),
+            ClientTask::Import | ClientTask::ImportAfterBackup => import::import(self),
             ClientTask::Restore => import::restore(self),
             ClientTask::Test => test_restore::restore(self, TestDepth::Full),
         }

@@ -49,6 +49,8 @@ impl ClientFailure {
             } else if is_in_statement {
                 failure.add_to_statement(text);
             } else if let Some(warning) = text.strip_prefix(WARNING_PREFIX) {
+                // The warning of a postponed statement has its own line.
+                let location = if warning.starts_with("line ") { "" } else { &location };
                 warn(&format!("{location}{warning}"));
             } else if failure.reason.len() < REASON_BYTES && !text.contains("pg_temp") {
                 failure.reason = format!("{}\n{text}", failure.reason);

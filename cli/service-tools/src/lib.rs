@@ -47,6 +47,8 @@ pub enum ClientTask {
     Export,
     /// Add the data from standard input.
     Import,
+    /// Print a line, and then import into a PostgreSQL. Rows that it overwrites are kept if they are newer than the line.
+    ImportAfterBackup,
     /// Write all data, compressed.
     Backup,
     /// Replace all data with that from standard input.
@@ -143,6 +145,10 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     }
 
     match (find(task, service.as_ref())?, selector.database.clone()) {
+        (Service::Database(target), None) if task == ClientTask::ImportAfterBackup && target.supports(task) => {
+            let target = target.before_backup()?;
+            if *from { database::source::import(&target) } else { target.run(task) }
+        }
         (Service::Database(target), None) if *from && task == ClientTask::Import => database::source::import(&target),
         (Service::Database(target), Some(name)) if *from && task == ClientTask::Import => {
             database::source::import(&target.with_name(name))

@@ -11,6 +11,7 @@ use common::api::runs::{RUN, RunEnd, RunRequest, START, StartRun, Terminal, Term
 use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
@@ -210,7 +211,58 @@ pub(crate) async fn run_with_input(
 ) -> CommandResult {
     let AttachedRun { request, input } = run;
     let has_terminal = request.terminal.is_some();
-    let request = serde_json::to_vec(&request).map_err(|error| CommandError::failed(&action, error.to_string()))?;
+    let (sender, output) = begin(connection, application, &request, &action).await?;
+
+    let raw_mode = has_terminal.then(RawMode::enable).flatten();
+    forward_input(input, sender, has_terminal);
+    let result = show_to_end(output, connection, action).await;
+    drop(raw_mode);
+    result
+}
+
+/// Runs a command that asks for a `step` with its first output, and gets its input only once that step has succeeded.
+pub(crate) async fn run_with_step(
+    connection: &Connection,
+    (application, run): (ApplicationId, AttachedRun),
+    action: String,
+    step: impl Future<Output = CommandResult>,
+) -> CommandResult {
+    let (sender, mut output) = begin(connection, application, &run.request, &action).await?;
+
+    let mut frames = Frames::default();
+    let mut unshown = Vec::new();
+    let has_asked = loop {
+        match frames.next_frame().map_err(|error| CommandError::failed(&action, error.to_string()))? {
+            Some((FrameKind::Output, _)) => break true,
+            Some((kind, content)) => {
+                unshown.extend(frame(kind, &content));
+                if kind == FrameKind::End {
+                    break false;
+                }
+            }
+            None => match output.next().await {
+                Some(chunk) => frames.push(&chunk.map_err(connection.failed(&action))?),
+                None => break false,
+            },
+        }
+    };
+    unshown.extend(frames.into_rest());
+
+    if has_asked {
+        step.await?;
+        forward_input(run.input, sender, false);
+    }
+    show_to_end(stream::iter([Ok(unshown.into())]).chain(output), connection, action).await
+}
+
+/// Starts a command. Returns the sender of its further frames, and its output.
+async fn begin(
+    connection: &Connection,
+    application: ApplicationId,
+    request: &RunRequest,
+    action: &str,
+) -> CommandResult<(mpsc::Sender<Bytes>, BoxStream<'static, Result<Bytes, pacemaker_client::Error>>)> {
+    let request = serde_json::to_vec(request).map_err(|error| CommandError::failed(action, error.to_string()))?;
 
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let begin = frame(FrameKind::Begin, &request).into();
@@ -218,13 +270,8 @@ pub(crate) async fn run_with_input(
     sender.send(begin).await.unwrap_or_default();
     let frames = stream::unfold(frames, |mut frames| async move { Some((Ok(frames.recv().await?), frames)) });
     let output =
-        connection.client.stream(&RUN, application, Some(frames.boxed())).await.map_err(connection.failed(&action))?;
-
-    let raw_mode = has_terminal.then(RawMode::enable).flatten();
-    forward_input(input, sender, has_terminal);
-    let result = show_to_end(output, connection, action).await;
-    drop(raw_mode);
-    result
+        connection.client.stream(&RUN, application, Some(frames.boxed())).await.map_err(connection.failed(action))?;
+    Ok((sender, output.boxed()))
 }
 
 /// Prints the output in the frames of a command, and fails if the command does.

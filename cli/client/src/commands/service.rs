@@ -159,6 +159,7 @@ enum ClientTask {
     Shell,
     Export,
     Import,
+    ImportAfterBackup,
     Url,
     Connect,
 }

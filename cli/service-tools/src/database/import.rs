@@ -1,23 +1,25 @@
-//! Imports a dump by letting the database's own client execute it. With PostgreSQL, an import is one transaction, but
-//! a restore into an empty database has many.
+//! Imports a dump by letting the database's own client execute it. With PostgreSQL, an import changes the live
+//! data in one transaction, but a restore into an empty database has many.
 
+mod cleaner;
 mod parallel;
+mod postgres;
 mod report;
 
 use std::io::{self, BufRead, BufReader, BufWriter, Cursor, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
 use common::api::backups::TestDepth;
 use serde_json::Value;
 
+pub(crate) use self::postgres::BackupMoment;
+use self::postgres::PostgresLoad;
 use self::report::RestoreReport;
 use super::{Database, print_notice};
 use crate::dump::mysql::{self, BAD_STRING_ERROR, Mysql};
-use crate::dump::postgres::restore::{BEGIN_RESTORE, RowsFirst};
-use crate::dump::postgres::{self, Author, Postgres};
+use crate::dump::postgres::Author;
 use crate::dump::{self, CopyError, LoadPurpose, Rules, SchemaOnly};
 use crate::error::ToolError;
 use crate::failed;
@@ -74,15 +76,11 @@ pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) ->
     }
 
     let (head, sql) = input::peek(sql).map_err(|error| refused(error.to_string()))?;
-    let author = Author::of(&head);
-    let mut rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, author);
-    if purpose != LoadPurpose::Import && !database.is_live && author == Author::PgDump {
-        let client = psql(database, &BEGIN_RESTORE, purpose);
-        return restore_rows_first(client, RowsFirst::new(rules, purpose), sql);
+    let load = PostgresLoad::new(database, Author::of(&head))?;
+    match purpose {
+        LoadPurpose::Import => load.import(sql).map(|()| RestoreReport::default()),
+        LoadPurpose::Restore | LoadPurpose::Test(_) => load.restore(preamble, purpose, sql),
     }
-
-    psql(database, &[&format!("BEGIN; {preamble}")], purpose).execute(&mut rules, sql)?;
-    Ok(RestoreReport::default())
 }
 
 /// Imports a dump of MySQL.
@@ -97,13 +95,12 @@ pub(super) fn import_directory(
     preamble: String,
     row_counts: &Value,
 ) -> Result<(), ToolError> {
-    let mut rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, Author::PgDump);
-    rules.expect_rows(&row_counts.to_string());
+    let load = PostgresLoad::new(database, Author::PgDump)?.expecting_rows(row_counts);
 
     let mut pg_restore = database.command(UNPACK_COMMAND);
     pg_restore.arg(directory);
     let sql = Cursor::new(preamble).chain(unpack(database, pg_restore, io::empty())?);
-    psql(database, &["BEGIN"], LoadPurpose::Import).execute(&mut rules, sql)
+    load.import(sql)
 }
 
 fn load_mysql(database: &Database, preamble: &str, purpose: LoadPurpose, sql: impl Read) -> Result<(), ToolError> {
@@ -119,42 +116,6 @@ fn load_mysql(database: &Database, preamble: &str, purpose: LoadPurpose, sql: im
         }
     }
     Ok(())
-}
-
-/// `psql`, with the commands that precede the dump. As arguments, they do not change its line numbers.
-fn psql<'a>(database: &'a Database, commands: &[&str], purpose: LoadPurpose) -> Client<'a> {
-    let mut program = database.command(database.kind.client.import);
-    for command in [postgres::PREPARE_SESSION].iter().chain(commands).chain(&postgres::IMPORT_FUNCTIONS) {
-        program.arg(format!("--command={command}"));
-    }
-    program.arg("--file=-");
-    Client { database, program, preamble: "", purpose }
-}
-
-/// Loads a dump into an empty PostgreSQL database. If it is incomplete, this fails, and prints a report for the leader.
-fn restore_rows_first(client: Client<'_>, mut rules: RowsFirst, sql: impl Read) -> Result<RestoreReport, ToolError> {
-    let database = client.database;
-    let (sender, results) = mpsc::channel();
-    let collect = move |line: &[u8]| sender.send(line.to_vec()).map_err(io::Error::other);
-    client.run(&mut rules, sql, collect, |rules, session| {
-        if rules.has_open_stages() { parallel::run_stages(database, session, &results) } else { Ok(()) }
-    })?;
-
-    let output: Vec<u8> = results.iter().flatten().collect();
-    let report: RestoreReport = serde_json::from_slice(&output)
-        .map_err(|error| failed(format!("could not read the server's report: {error}")))?;
-
-    if let Some(incomplete) = report.incomplete(rules.notices()) {
-        let json = serde_json::to_string(&incomplete).map_err(|error| failed(error.to_string()))?;
-        writeln!(io::stdout(), "{json}").map_err(|error| failed(format!("could not print the report: {error}")))?;
-        return Err(ToolError::new("restore the whole dump", incomplete.summary));
-    }
-
-    for warning in report.details() {
-        // A closed standard error does not stop a restore.
-        writeln!(io::stderr(), "{warning}").ok();
-    }
-    Ok(report)
 }
 
 /// A database's own client, and the statements that it executes before the dump.
@@ -178,7 +139,7 @@ impl Client<'_> {
         rules: &mut R,
         sql: impl Read,
         take_result: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
-        after_dump: impl FnOnce(&R, &mut dyn Write) -> Result<(), CopyError>,
+        after_dump: impl FnOnce(&mut R, &mut dyn Write) -> Result<(), CopyError>,
     ) -> Result<(), ToolError> {
         self.program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.database.spawn(&mut self.program)?;
@@ -225,7 +186,7 @@ impl Client<'_> {
         sql: impl Read,
         rules: &mut R,
         input: &mut impl Write,
-        after_dump: impl FnOnce(&R, &mut dyn Write) -> Result<(), CopyError>,
+        after_dump: impl FnOnce(&mut R, &mut dyn Write) -> Result<(), CopyError>,
     ) -> Result<(), CopyError> {
         input.write_all(self.preamble.as_bytes())?;
         if self.purpose == LoadPurpose::Test(TestDepth::Schema) {
@@ -233,7 +194,7 @@ impl Client<'_> {
         } else {
             dump::copy(sql, rules, input)?;
         }
-        after_dump(&*rules, &mut *input)?;
+        after_dump(&mut *rules, &mut *input)?;
         input.write_all(&rules.last_statements())?;
         Ok(input.flush()?)
     }

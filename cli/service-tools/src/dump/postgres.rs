@@ -1,12 +1,15 @@
 //! The changes that an import makes to a dump of PostgreSQL. Statements about accounts, the other server and
 //! transactions are left out, and new objects replace existing ones with the same name.
 //!
-//! An import is one transaction, which [`staging`] keeps out of the way of readers. [`restore`] loads the output of
-//! `pg_dump` in many, and keeps the privileges and settings of a backup. All statements run as the application.
+//! An import changes the live objects in one transaction, which [`staging`] keeps out of the way of readers. [`restore`]
+//! loads the output of `pg_dump` in many, and keeps the privileges and settings of a backup. All statements run as the
+//! application.
 
 mod cleaning;
 pub(crate) mod restore;
+mod rewriting;
 mod staging;
+mod tasks;
 mod triggers;
 
 use std::collections::HashSet;
@@ -14,6 +17,8 @@ use std::collections::HashSet;
 use common::manifest::service::POSTGRES_BACKUP_START;
 
 use self::cleaning::Cleaning;
+use self::rewriting::{quote, refresh, replace, tolerate_existing_schema, warn_on};
+use self::staging::preparation::Preparation;
 use self::staging::{StagedStatement, Staging};
 use self::triggers::Triggers;
 use super::extensions::Extensions;
@@ -23,8 +28,8 @@ use super::statement::{Statement, StatementEnd};
 use super::{BEGIN, Decision, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may
-/// create, for the tables of extensions that it may not write to, for the functions, and for whether to stage
-/// relations. A range type cannot be replaced while live tables use it, and subscribers lack the staged tables.
+/// create, for the tables of extensions that it may not write to, for the functions and types, and for whether to
+/// stage relations. A range type cannot be replaced while live tables use it, and subscribers lack the staged tables.
 pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
     SELECT 'setting ' || lower(name) FROM pg_settings UNION ALL \
     SELECT 'extension ' || name || ' ' || coalesce(extnamespace::regnamespace::text, '') \
@@ -36,8 +41,8 @@ pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
     SELECT DISTINCT CASE WHEN objid IS NULL THEN 'function ' ELSE 'provided ' END || proname FROM pg_proc p \
     LEFT JOIN pg_depend ON classid = 'pg_proc'::regclass AND objid = p.oid AND deptype = 'e' \
     WHERE p.oid >= 16384 AND NOT pg_is_other_temp_schema(pronamespace) UNION ALL \
+    SELECT 'type ' || typname FROM pg_type WHERE oid >= 16384 AND typrelid = 0 AND typcategory <> 'A' UNION ALL \
     SELECT 'staging' WHERE has_database_privilege(current_database(), 'CREATE') \
-    AND EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't' AND pg_has_role(relowner, 'USAGE')) \
     AND NOT EXISTS (SELECT FROM pg_type WHERE typtype = 'r' AND oid >= 16384 AND pg_has_role(typowner, 'USAGE')) \
     AND NOT EXISTS (SELECT FROM pg_publication)";
 /// Overrides the settings of the application's role that would interrupt a dump, or change its values. Another session
@@ -45,15 +50,27 @@ pub(crate) const INFO_QUERY: &str = "SET statement_timeout = 0; \
 pub(crate) const PREPARE_SESSION: &str = "SET statement_timeout = 0; \
     SELECT pg_catalog.set_config(name, value, false) FROM pg_catalog.pg_settings JOIN (VALUES \
     ('array_nulls', 'on'), ('client_min_messages', 'warning'), ('default_transaction_read_only', 'off'), \
+    ('default_transaction_isolation', 'read committed'), \
     ('idle_in_transaction_session_timeout', '0'), ('idle_session_timeout', '0'), ('lock_timeout', '60s'), \
     ('transaction_timeout', '0'), ('transform_null_equals', 'off')) AS wanted (name, value) USING (name)";
 /// The commands that define the functions of an import.
-pub(crate) const IMPORT_FUNCTIONS: [&str; 4] = [
+pub(crate) const IMPORT_FUNCTIONS: [&str; 8] = [
+    include_str!("postgres/tasks.sql"),
     staging::FUNCTIONS,
+    include_str!("postgres/staging/keys.sql"),
+    include_str!("postgres/staging/preparation.sql"),
+    include_str!("postgres/overwritten.sql"),
     include_str!("postgres/replace.sql"),
     include_str!("postgres/statistics.sql"),
     triggers::FUNCTIONS,
 ];
+/// Waits until no other import is running, and then drops the staged relations that an import has left.
+pub(crate) const DROP_STAGED: &str = include_str!("postgres/staging/leftovers.sql");
+/// Lets a statement continue if its client is killed.
+pub(crate) const OUTLIVE_CLIENT: &str = "SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings \
+    WHERE name = 'client_connection_check_interval';";
+/// The patterns of `pg_dump` for the schemas of an import. They are not part of the application's data.
+pub(crate) const IMPORT_SCHEMAS: [&str; 3] = ["pm_staged_[0-9]+", "pm_replaced_[0-9]+", "pm_overwritten"];
 /// The line with which `pg_dump` and `pg_restore` begin.
 const HEADER: &str = "-- PostgreSQL database dump";
 /// The line with which they end.
@@ -119,31 +136,9 @@ const OPTIONAL_STATEMENTS: &[&str] = &[
 /// The errors of optional statements.
 const OPTIONAL_STATEMENT_ERRORS: &str =
     "feature_not_supported OR undefined_file OR duplicate_object OR dependent_objects_still_exist";
-/// The errors of a cleaning statement whose object is missing, inherited or in use.
-const CLEANING_ERRORS: &str =
-    "syntax_error_or_access_rule_violation OR invalid_schema_name OR dependent_objects_still_exist";
 /// Statements about views, which may use an extension that was left out.
 const VIEW_STATEMENTS: &[&str] = &["COMMENT ON COLUMN ", "COMMENT ON VIEW ", "CREATE VIEW "];
 const VIEW_ERRORS: &str = "undefined_table OR undefined_function OR invalid_schema_name";
-/// Statements that create objects, and the function that makes room for each.
-const REPLACING_STATEMENTS: &[(&str, &str)] = &[
-    ("CREATE AGGREGATE ", "pm_replace_function"),
-    ("CREATE COLLATION ", "pm_replace_other"),
-    ("CREATE CONVERSION ", "pm_replace_other"),
-    ("CREATE DOMAIN ", "pm_replace"),
-    ("CREATE FOREIGN TABLE ", "pm_replace"),
-    ("CREATE FUNCTION ", "pm_replace_function"),
-    ("CREATE MATERIALIZED VIEW ", "pm_replace"),
-    ("CREATE PROCEDURE ", "pm_replace_function"),
-    ("CREATE SEQUENCE ", "pm_replace"),
-    ("CREATE STATISTICS ", "pm_replace_other"),
-    ("CREATE TABLE ", "pm_replace"),
-    ("CREATE TEXT SEARCH CONFIGURATION ", "pm_replace_other"),
-    ("CREATE TEXT SEARCH DICTIONARY ", "pm_replace_other"),
-    ("CREATE TYPE ", "pm_replace"),
-    ("CREATE UNLOGGED TABLE ", "pm_replace"),
-    ("CREATE VIEW ", "pm_replace"),
-];
 /// Statements that create objects for which there is no such function: operators, and the functions of a range type.
 const UNREPLACED_STATEMENTS: &[&str] = &["CREATE OPERATOR ", "CREATE TYPE "];
 /// Commands of `psql` that change nothing in a database.
@@ -180,6 +175,7 @@ pub(crate) struct Postgres {
     cleaning: Cleaning,
     triggers: Triggers,
     staging: Staging,
+    preparation: Preparation,
     /// The statement that compares the loaded rows with their source, if that is known.
     comparison: Vec<u8>,
 }
@@ -198,8 +194,24 @@ impl Postgres {
             cleaning: if author == Author::PgDump { Cleaning::Possible } else { Cleaning::Over },
             triggers: Triggers::default(),
             staging: if author == Author::PgDump { Staging::new(info) } else { Staging::default() },
+            preparation: Preparation::default(),
             comparison: Vec::new(),
         }
+    }
+
+    /// Loads the tables before anything else, so that other connections can build their indexes.
+    pub(crate) fn prepare_tables(&mut self, info: &str) {
+        self.preparation = Preparation::new(info, &self.staging);
+    }
+
+    /// True if the statements so far have only changed the staging schemas, and so may be committed.
+    pub(crate) const fn is_preparing(&self) -> bool {
+        self.preparation.is_active()
+    }
+
+    /// The statement that checks the numbers of rows. It must be in the transaction that has loaded them.
+    pub(crate) fn take_comparison(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.comparison)
     }
 
     /// Lets the import fail unless its tables get these numbers of rows. `counts` is a JSON object with their names.
@@ -256,6 +268,22 @@ impl Postgres {
         }
     }
 
+    /// Decides about a statement that neither cleans nor has rows.
+    fn decide_definition(&mut self, statement: &Statement<'_>, head: &str) -> Decision {
+        let staged = self.staging.stage(statement, head);
+        if head.starts_with("CREATE FUNCTION ") && self.staging.has_postponed_cleaning() {
+            return with_staging(staged, statement, staging::create_function);
+        }
+
+        with_staging(staged, statement, |statement| {
+            let text = self
+                .best_effort(statement, head)
+                .or_else(|| tolerate_existing_schema(statement, head))
+                .or_else(|| replace(statement, head, "SELECT"));
+            text.map_or(Decision::Keep, Decision::Replace)
+        })
+    }
+
     /// Wraps a statement that may fail, so that the import continues.
     fn best_effort(&mut self, statement: &Statement<'_>, head: &str) -> Option<Vec<u8>> {
         if statement.end == StatementEnd::Later {
@@ -285,7 +313,8 @@ impl Rules for Postgres {
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         let is_cleaning = self.cleaning.includes(statement, head) && statement.end != StatementEnd::Later;
         if let Some(decision) = self.triggers.decide(statement, head) {
-            return Ok(with_staging(self.staging.go_live(), statement, |_| decision));
+            let decision = with_staging(self.staging.go_live(), statement, |_| decision);
+            return Ok(self.preparation.end_before(statement, decision));
         }
         if self.is_backup_privilege(statement, head) || self.is_left_out(statement, head)? {
             return Ok(Decision::LeaveOut);
@@ -293,28 +322,21 @@ impl Rules for Postgres {
 
         // Whatever the cleaning cannot drop is replaced later.
         if is_cleaning {
-            return Ok(self.staging.clean(head, with_handler(statement.text, &format!("{CLEANING_ERRORS} THEN NULL"))));
+            let decision = self.staging.clean(head, rewriting::clean(statement, head));
+            return Ok(self.preparation.postpone(statement, decision));
         }
         if head.starts_with("COPY ") {
             return Ok(self.decide_data(statement));
         }
 
-        let staged = self.staging.stage(statement, head);
-        if head.starts_with("CREATE FUNCTION ") && self.staging.has_postponed_cleaning() {
-            return Ok(with_staging(staged, statement, staging::create_function));
-        }
-        Ok(with_staging(staged, statement, |statement| {
-            let text = self
-                .best_effort(statement, head)
-                .or_else(|| tolerate_existing_schema(statement, head))
-                .or_else(|| replace(statement, head, "SELECT"));
-            text.map_or(Decision::Keep, Decision::Replace)
-        }))
+        let decision = self.decide_definition(statement, head);
+        Ok(self.preparation.schedule(statement, head, &mut self.staging, decision))
     }
 
     fn decide_data(&mut self, statement: &Statement<'_>) -> Decision {
         let staged = self.staging.stage_rows(statement);
-        with_staging(staged, statement, |statement| preceded_by(self.triggers.before_rows(), statement))
+        let decision = with_staging(staged, statement, |statement| preceded_by(self.triggers.before_rows(), statement));
+        self.preparation.schedule_rows(statement, &self.staging, decision)
     }
 
     fn observe_comment(&mut self, text: &str) {
@@ -370,12 +392,16 @@ impl Rules for Postgres {
     }
 
     fn last_statements(&self) -> Vec<u8> {
-        let parts: [&[u8]; 5] = [
+        let parts: [&[u8]; 8] = [
             b"\n",
+            self.preparation.last_statement(),
             &self.comparison,
-            b"SELECT pg_temp.pm_analyze_changes(); ",
+            b"UPDATE pg_temp.pm_import SET is_ending = true; ",
             self.staging.last_statement(),
-            b"SELECT pg_temp.pm_resume(with_keys => true); SELECT pg_temp.pm_drop_replaced();\nCOMMIT;\n",
+            b"SELECT pg_temp.pm_analyze_changes(), pg_temp.pm_resume(with_keys => true), pg_temp.pm_check_replaced();\n",
+            OUTLIVE_CLIENT.as_bytes(),
+            // The server gets both statements at once, so no kill comes between them.
+            b"COMMIT \\; SELECT pg_temp.pm_finish();\n",
         ];
         parts.concat()
     }
@@ -426,67 +452,4 @@ fn with_staging(
 fn changes_owner(statement: &Statement<'_>) -> bool {
     let keywords: Vec<String> = statement.tokens().map(|token| statement.word(&token)).collect();
     matches!(&keywords[..], [.., owner, to, _] if owner == "OWNER" && to == "TO")
-}
-
-/// Refreshes a materialized view. If its tables force policies, it gets what the application's own refresh would.
-fn refresh(statement: &Statement<'_>) -> Vec<u8> {
-    let handler =
-        b" EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING 'refresh your materialized views, because one may \
-          lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
-    let attempts = [b"BEGIN SET LOCAL row_security = off; ", statement.text, handler, statement.text, b" END"];
-    // A policy may need a setting of the application's sessions.
-    warn_on("data_exception OR raise_exception OR object_not_in_prerequisite_state", &attempts.concat())
-}
-
-/// Wraps statements, so that a missing privilege, a missing object and these other errors only cause a warning.
-fn warn_on(errors: &str, statements: &[u8]) -> Vec<u8> {
-    let handler =
-        format!("insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: %', SQLERRM");
-    with_handler(statements, &handler)
-}
-
-/// Wraps statements in a block that catches errors. `handler` follows `EXCEPTION WHEN`.
-fn with_handler(statements: &[u8], handler: &str) -> Vec<u8> {
-    let text = statements.strip_suffix(b";").unwrap_or(statements);
-    let block: [&[u8]; 5] = [b" BEGIN ", text, b"; EXCEPTION WHEN ", handler.as_bytes(), b"; END "];
-    [b"DO ", &quote(&block.concat())[..], b";"].concat()
-}
-
-/// The text as a string, between two tags that it does not contain. No setting changes what such a string means.
-fn quote(text: &[u8]) -> Vec<u8> {
-    let mut opening = b"$pm".to_vec();
-    while text.windows(opening.len()).any(|window| window == opening) {
-        opening.push(b'_');
-    }
-    [&opening[..], b"$", text, &opening, b"$"].concat()
-}
-
-/// A `CREATE SCHEMA` that also works if the schema exists.
-fn tolerate_existing_schema(statement: &Statement<'_>, head: &str) -> Option<Vec<u8>> {
-    let needs_condition = head.starts_with("CREATE SCHEMA ") && !head.contains(" IF NOT EXISTS ");
-    needs_condition.then(|| statement.insert(1, " IF NOT EXISTS"))
-}
-
-/// Makes room for the object that the statement creates, if any. `verb` calls the function that does so.
-fn replace(statement: &Statement<'_>, head: &str, verb: &str) -> Option<Vec<u8>> {
-    let (prefix, function) = REPLACING_STATEMENTS.iter().find(|(prefix, _)| head.starts_with(prefix))?;
-    // Statistics need no name.
-    if is_one_of(&head[prefix.len()..], &["IF NOT EXISTS ", "ON ", "( "]) {
-        return None;
-    }
-
-    let name = statement.name(prefix.split_whitespace().count());
-    let name_parts = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
-    let escaped_name = name_parts.join(&b"''"[..]);
-    let kind = match *function {
-        "pm_replace_other" => format!(", '{}'", prefix.trim_start_matches("CREATE ").trim_end()),
-        _ => String::new(),
-    };
-    let text = match *function {
-        "pm_replace_function" => statement.insert(0, " OR REPLACE"),
-        _ => statement.text.to_vec(),
-    };
-
-    let call = format!("{verb} pg_temp.{function}('");
-    Some([call.as_bytes(), &escaped_name, b"'", kind.as_bytes(), b"); ", &text].concat())
 }

@@ -1,6 +1,7 @@
 //! Dumps of real servers: what is exported can be imported again, over the same tables and into an empty database.
 
 mod loads;
+mod staging;
 
 use std::process::Stdio;
 

@@ -15,7 +15,7 @@ use common::api::imports;
 use common::api::runs::RunRequest;
 use common::api::services::{EXPORT, IMPORT};
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::{ExportedData, database, exported_data};
+use common::manifest::service::{ExportedData, database, exported_data, kind};
 use common::secret::Secret;
 use common::text::decode_lossy;
 use flate2::bufread::MultiGzDecoder;
@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use super::orders::{make_temporary, warn_about_backup, warn_before_restore};
 use super::{ClientTask, ServiceTarget, request, run_client};
 use crate::commands::login::Secrets;
-use crate::commands::run::{AttachedRun, run_with_input};
+use crate::commands::run::{AttachedRun, run_with_input, run_with_step};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::data;
@@ -78,10 +78,26 @@ enum ImportSource {
 pub(super) async fn run_import(connection: &Connection, arguments: &ImportArguments) -> CommandResult {
     let target = &arguments.target;
     let source = choose_source(arguments.from.as_deref(), &import_action(target))?;
-    if !arguments.no_backup {
-        back_up_first(connection, target).await?;
+    let application = connection.application(&target.application).await?;
+    let backup = back_up_first(connection, &application, target);
+
+    if arguments.no_backup {
+        import(connection, &application, target, source).await?;
+    } else if select_service(&application, target).is_some_and(|(_, plugin)| is_postgres(plugin)) {
+        // The import starts first, so that it can tell which rows are too new for the backup.
+        let run = client_run(target, ClientTask::ImportAfterBackup, source);
+        run_with_step(connection, (application.id, run), import_action(target), backup).await?;
+    } else {
+        backup.await?;
+        import(connection, &application, target, source).await?;
     }
-    import(connection, target, source).await
+
+    connection.inform(&format!("Imported into `{}`.", application.name));
+    Ok(())
+}
+
+fn is_postgres(plugin: &str) -> bool {
+    kind(plugin).is_some_and(|kind| kind.protocol == "pgsql")
 }
 
 fn import_action(target: &ServiceTarget) -> String {
@@ -106,9 +122,12 @@ fn choose_source(from: Option<&str>, action: &str) -> CommandResult<ImportSource
 }
 
 /// Backs up the service that an import is about to change. Without that backup, the import must not begin.
-async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> CommandResult {
-    let application = connection.application(&target.application).await?;
-    let Some((service, _)) = select_service(&application, target) else {
+async fn back_up_first(
+    connection: &Connection,
+    application: &ApplicationView,
+    target: &ServiceTarget,
+) -> CommandResult {
+    let Some((service, _)) = select_service(application, target) else {
         return Ok(());
     };
 
@@ -119,7 +138,7 @@ async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> Comma
 
     connection.inform(&format!(
         "Made a backup first, which is kept for a week: `pm service restore {} {name} --backup {}` undoes this import.",
-        application_argument(&application),
+        application_argument(application),
         backup.number
     ));
     warn_about_backup(connection, &backup);
@@ -162,27 +181,26 @@ pub(crate) async fn write_out(
 }
 
 /// Imports data into a service.
-async fn import(connection: &Connection, target: &ServiceTarget, source: ImportSource) -> CommandResult {
-    let application = connection.application(&target.application).await?;
-    let report_success = || connection.inform(&format!("Imported into `{}`.", application.name));
-
+async fn import(
+    connection: &Connection,
+    application: &ApplicationView,
+    target: &ServiceTarget,
+    source: ImportSource,
+) -> CommandResult {
     let is_live_source = matches!(source, ImportSource::Database(_));
     let is_staged = |kind: &str| {
         database(kind).is_some_and(|kind| kind.stages_imports) && (is_live_source || is_dump(&peek_input()))
     };
 
-    let service = match select_service(&application, target) {
+    let service = match select_service(application, target) {
         Some((service, kind)) if exported_data(kind) == ExportedData::All && !is_live_source => service,
         Some((service, kind)) if is_staged(kind) => {
             warn_before_restore(connection, service, None, None);
-            import_staged(connection, target, (application.id, service.name.clone()), source).await?;
-            report_success();
-            return Ok(());
+            return import_staged(connection, target, (application.id, service.name.clone()), source).await;
         }
         _ => {
-            run_with_input(connection, application.id, client_run(target, source), import_action(target)).await?;
-            report_success();
-            return Ok(());
+            let run = client_run(target, ClientTask::Import, source);
+            return run_with_input(connection, application.id, run, import_action(target)).await;
         }
     };
 
@@ -192,13 +210,12 @@ async fn import(connection: &Connection, target: &ServiceTarget, source: ImportS
     let input = Some(stream_of(io::stdin()));
     // An import has no output, so the response is not read.
     let _response = connection.client.stream_at(&IMPORT, path, input).await.map_err(connection.failed(action))?;
-    report_success();
     Ok(())
 }
 
 /// The client that imports. A URL is its input, because the arguments of commands are visible on their node.
-fn client_run(target: &ServiceTarget, source: ImportSource) -> AttachedRun {
-    let mut request = RunRequest { keeps_output: false, ..request(target, ClientTask::Import) };
+fn client_run(target: &ServiceTarget, task: ClientTask, source: ImportSource) -> AttachedRun {
+    let mut request = RunRequest { keeps_output: false, ..request(target, task) };
     match source {
         ImportSource::StandardInput => AttachedRun { request, input: Box::new(io::stdin()) },
         ImportSource::Database(url) => {
@@ -222,7 +239,7 @@ async fn import_staged(
     let names = (application, service.clone());
     let started = client.change(&imports::BEGIN, names, &(), Some(&key)).await.map_err(connection.failed(&action))?;
 
-    let mut run = client_run(target, source);
+    let mut run = client_run(target, ClientTask::Import, source);
     run.request.command.extend(["--database".to_owned(), started.database]);
     let loaded = run_with_input(connection, application, run, import_action(target)).await;
     let import = (application, service, started.number);
@@ -320,7 +337,7 @@ mod tests {
         let target = ServiceTarget { application: "shop".parse().unwrap(), service: None };
 
         let refusal = choose_source(Some(url), "import").err().unwrap();
-        let mut run = client_run(&target, ImportSource::Database(Secret::new(url.to_owned())));
+        let mut run = client_run(&target, ClientTask::Import, ImportSource::Database(Secret::new(url.to_owned())));
 
         assert!(!refusal.reason.contains("sesame"));
         assert_eq!(run.request.command[1..], ["service", "client", "import", "--from"]);

@@ -4,6 +4,7 @@ use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use serde::Deserialize;
 
 use super::{Database, DumpKind, Export};
+use crate::dump::postgres::IMPORT_SCHEMAS;
 use crate::dump::tables::postgres::QualifiedName;
 use crate::error::ToolError;
 use crate::failed;
@@ -36,6 +37,7 @@ enum Fact {
 
 pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, ToolError> {
     let mut program = database.command(database.kind.client.export);
+    program.args(IMPORT_SCHEMAS.map(|pattern| format!("--exclude-schema={pattern}")));
     let mut preamble = String::new();
     let mut unreadable = Vec::new();
 

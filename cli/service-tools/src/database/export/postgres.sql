@@ -32,7 +32,7 @@
     EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') AS is_extension,
     row_security_active(c.oid) AS has_policies
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE relkind IN ('r', 'S') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
+  WHERE relkind IN ('r', 'S') AND nspname !~ '^pg_|^pm_(staged_[0-9]+|replaced_[0-9]+|overwritten)$' AND nspname <> 'information_schema'
     AND (row_security_active(c.oid) OR NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')))
 ), facts (kind, text) AS (
   SELECT 'owner', quote_literal(datdba::regrole) FROM here

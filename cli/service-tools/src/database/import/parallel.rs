@@ -1,19 +1,19 @@
-//! Builds the indexes, constraints and statistics of a PostgreSQL restore on several connections.
+//! Builds the indexes, constraints and statistics of a PostgreSQL on several connections.
 //!
-//! This is only a first attempt. The restore's own session runs every task that has not succeeded here, and reports its
+//! This is only a first attempt. The load's own session runs every task that has not succeeded here, and reports its
 //! error. So a refused connection or a deadlock costs nothing but time.
 
-use std::io::Write;
+use std::io::{self, BufRead as _, BufReader, Write};
 use std::num::NonZero;
-use std::process::{Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{self, Receiver};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use serde::Deserialize;
 
 use crate::database::Database;
 use crate::dump::CopyError;
-use crate::dump::postgres::restore::{PARALLEL_STAGES, begin_stage};
 
 /// The least memory in which each connection sorts, in KiB. PostgreSQL accepts no less.
 const MEMORY_MIN_KIB: usize = 1024;
@@ -25,7 +25,7 @@ struct TaskList {
     connections_max: usize,
     /// The memory that all connections share.
     memory_kib: usize,
-    /// The statement that gives a connection the settings of the restore's session.
+    /// The statement that gives a connection the settings of the load's session.
     settings: String,
     /// The tasks of the largest tables come first.
     tasks: Vec<ParallelTask>,
@@ -48,43 +48,111 @@ impl ParallelTask {
     }
 }
 
-/// Leads the restore's `session` through the stages that follow the rows. `results` has the lines that it prints.
-pub(super) fn run_stages(
-    database: &Database,
-    session: &mut dyn Write,
-    results: &Receiver<Vec<u8>>,
-) -> Result<(), CopyError> {
-    for stage in PARALLEL_STAGES {
-        session.write_all(begin_stage(stage).as_bytes())?;
-        session.flush()?;
-        let line = results.recv().map_err(|_| CopyError::ClientEnded)?;
-        let list: TaskList = serde_json::from_slice(&line)
-            .map_err(|error| CopyError::Refused(format!("could not read the server's list of tasks: {error}")))?;
-
+impl TaskList {
+    fn connections(&self) -> usize {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let connections = cores.min(list.connections_max).min(list.tasks.len());
-        if connections < 2 {
-            continue;
-        }
-
-        let succeeds = |task: &ParallelTask| {
-            command(database, &list, connections, task).status().is_ok_and(|status| status.success())
-        };
-        for id in run_all(&list.tasks, connections, &succeeds) {
-            writeln!(session, "DELETE FROM pg_temp.pm_tasks WHERE id = {id};")?;
-        }
+        cores.min(self.connections_max).min(self.tasks.len())
     }
-    Ok(())
 }
 
-fn command(database: &Database, list: &TaskList, connections: usize, task: &ParallelTask) -> Command {
-    let memory = (list.memory_kib / connections).max(MEMORY_MIN_KIB);
-    let own_settings = format!("SET lock_timeout = 0; SET maintenance_work_mem = {memory}");
+/// The session that has loaded the rows, and knows the tasks.
+pub(super) struct LoadSession<'a> {
+    pub(super) database: &'a Database,
+    pub(super) input: &'a mut dyn Write,
+    /// The lines that it prints.
+    pub(super) results: &'a Receiver<Vec<u8>>,
+}
 
-    let mut psql = database.command(database.kind.client.import);
-    psql.args([&list.settings, &own_settings, &task.statement].map(|sql| format!("--command={sql}")));
-    psql.env("PGCLIENTENCODING", "UTF8").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    psql
+impl LoadSession<'_> {
+    pub(super) fn send(&mut self, statements: &[u8]) -> Result<(), CopyError> {
+        self.input.write_all(b"\n")?;
+        Ok(self.input.write_all(statements)?)
+    }
+
+    /// True if several connections would work on a stage.
+    pub(super) fn has_parallel_work(&mut self, stage: &str) -> Result<bool, CopyError> {
+        Ok(self.tasks_of(stage)?.connections() > 1)
+    }
+
+    /// Tries the tasks of a stage on other connections, which only see what the session has committed.
+    pub(super) fn run_stage(&mut self, stage: &str) -> Result<(), CopyError> {
+        let list = self.tasks_of(stage)?;
+        let connections = list.connections();
+        if connections < 2 {
+            return Ok(());
+        }
+
+        let database = self.database;
+        let idle = Mutex::new(Vec::new());
+        let idle_connections = || idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let try_task = |task: &ParallelTask| {
+            let reused = idle_connections().pop();
+            let mut connection = reused.map_or_else(|| TaskConnection::open(database, &list), Ok)?;
+            connection.execute(&task.statement)?;
+            idle_connections().push(connection);
+            io::Result::Ok(())
+        };
+
+        let succeeds = |task: &ParallelTask| try_task(task).is_ok();
+        for id in run_all(&list.tasks, connections, &succeeds) {
+            writeln!(self.input, "DELETE FROM pg_temp.pm_tasks WHERE id = {id};")?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the session has executed all earlier statements, and returns the open tasks of a stage.
+    fn tasks_of(&mut self, stage: &str) -> Result<TaskList, CopyError> {
+        self.send(&print_result(&format!("SELECT pg_temp.pm_parallel_tasks('{stage}')")))?;
+        self.input.flush()?;
+
+        let line = self.results.recv().map_err(|_| CopyError::ClientEnded)?;
+        serde_json::from_slice(&line)
+            .map_err(|error| CopyError::Refused(format!("could not read the server's list of tasks: {error}")))
+    }
+}
+
+/// The commands that let `psql` print the bare result of a query.
+fn print_result(query: &str) -> Vec<u8> {
+    let commands = format!(
+        r"SET client_encoding = 'UTF8';
+        \pset format unaligned \pset tuples_only on \out
+        {query};
+        \out /dev/null
+        "
+    );
+    commands.into_bytes()
+}
+
+/// A `psql` that runs one task after another, because connecting takes as long as a small task. An error ends it.
+struct TaskConnection(Child);
+
+impl TaskConnection {
+    fn open(database: &Database, list: &TaskList) -> io::Result<Self> {
+        let memory = (list.memory_kib / list.connections()).max(MEMORY_MIN_KIB);
+        let own_settings = format!("SET lock_timeout = 0; SET maintenance_work_mem = {memory}");
+
+        let mut psql = database.command(database.kind.client.import);
+        psql.args([&list.settings, &own_settings, r"\out"].map(|command| format!("--command={command}")));
+        psql.arg("--file=-").env("PGCLIENTENCODING", "UTF8");
+        psql.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().map(Self)
+    }
+
+    fn execute(&mut self, statement: &str) -> io::Result<()> {
+        let (Some(input), Some(output)) = (&mut self.0.stdin, &mut self.0.stdout) else {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        };
+
+        // Tasks print nothing, so the next line is the confirmation.
+        input.write_all(format!("{statement};\n\\qecho done\n").as_bytes())?;
+        BufReader::new(output).lines().next().ok_or(io::ErrorKind::UnexpectedEof)?.map(drop)
+    }
+}
+
+impl Drop for TaskConnection {
+    fn drop(&mut self) {
+        // This closes its input first, which ends it. The outcome of each task is known already.
+        self.0.wait().ok();
+    }
 }
 
 /// Runs each task once, as soon as a connection is free and no running task locks its tables. Returns the IDs of the

@@ -1,12 +1,13 @@
 -- Objects of the dump replace existing ones with the same name. The old ones move to another schema first, because tables,
--- views and types of the dump may still use each other's predecessors. They are dropped at the end, unless others use them.
+-- views and types of the dump may still use each other's predecessors. They are dropped after the commit.
 
 CREATE FUNCTION pg_temp.pm_move(statement text, schema regnamespace) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   target text := 'pm_replaced_' || schema::oid;
 BEGIN
   IF to_regnamespace(target) IS NULL THEN
-    EXECUTE format('CREATE SCHEMA %s', target);
+    -- The comment is for the next import, if the server crashes before this one has dropped the schema.
+    EXECUTE format('CREATE SCHEMA %1$s; COMMENT ON SCHEMA %1$s IS %2$L', target, (SELECT backup_began FROM pm_import));
   END IF;
   EXECUTE format('%s SET SCHEMA %s', statement, target);
 END $$;
@@ -51,11 +52,44 @@ BEGIN
 EXCEPTION WHEN undefined_object THEN NULL;
 END $$;
 
-CREATE FUNCTION pg_temp.pm_drop_replaced() RETURNS void LANGUAGE plpgsql AS $$
+-- For a `DROP TABLE` of `pg_dump --clean`. Readers are waiting, so the table is only moved aside if nothing follows that
+-- it could hinder, such as a new operator.
+CREATE FUNCTION pg_temp.pm_clean_table(name text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF (SELECT is_ending FROM pm_import) THEN
+    PERFORM pg_temp.pm_replace(name, even_if_new => true);
+  ELSE
+    PERFORM pg_temp.pm_keep_overwritten(ARRAY[name::regclass], backup_began) FROM pm_import;
+    EXECUTE format('DROP TABLE %s', name);
+  END IF;
+END $$;
+
+-- Cuts the ties from replaced tables to live tables, which would otherwise notice them after the commit.
+CREATE FUNCTION pg_temp.pm_detach_replaced() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  replaced oid[] := ARRAY(SELECT oid FROM pg_class WHERE relnamespace::regnamespace::text LIKE 'pm\_replaced\_%');
+  detaching text;
+BEGIN
+  FOR detaching IN
+    SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) FROM pg_constraint
+    WHERE contype = 'f' AND conparentid = 0 AND conrelid = ANY (replaced) AND confrelid <> ALL (replaced)
+    UNION ALL
+    SELECT format(CASE WHEN relispartition THEN 'ALTER TABLE %2$s DETACH PARTITION %1$s' ELSE 'ALTER TABLE %s NO INHERIT %s' END,
+      inhrelid::regclass, inhparent::regclass)
+    FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
+    WHERE relkind NOT IN ('i', 'I') AND inhrelid = ANY (replaced) AND inhparent <> ALL (replaced)
+  LOOP
+    EXECUTE detaching;
+  END LOOP;
+END $$;
+
+-- Fails if anything else uses a replaced object.
+CREATE FUNCTION pg_temp.pm_check_replaced() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   used text;
-  schema regnamespace;
 BEGIN
+  PERFORM pg_temp.pm_detach_replaced();
+
   WITH RECURSIVE replaced (class, id) AS (
     SELECT 'pg_namespace'::regclass::oid, oid FROM pg_namespace WHERE nspname LIKE 'pm\_replaced\_%'
     UNION
@@ -73,7 +107,28 @@ BEGIN
   IF used IS NOT NULL THEN
     RAISE EXCEPTION 'the import would break what is not in the dump: %', used;
   END IF;
-  FOR schema IN SELECT oid FROM pg_namespace WHERE nspname LIKE 'pm\_replaced\_%' LOOP
-    EXECUTE format('DROP SCHEMA %s CASCADE', schema);
-  END LOOP;
+END $$;
+
+CREATE FUNCTION pg_temp.pm_drop_replaced() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  schemas regnamespace[] := ARRAY(SELECT oid FROM pg_namespace WHERE nspname ~ '^pm_replaced_[0-9]+$');
+BEGIN
+  IF cardinality(schemas) = 0 THEN
+    RETURN;
+  END IF;
+
+  PERFORM pg_temp.pm_keep_overwritten(
+    ARRAY(SELECT oid FROM pg_class WHERE relnamespace = ANY (schemas)), obj_description(schemas[1], 'pg_namespace')::bigint);
+  EXECUTE format('DROP SCHEMA %s CASCADE', array_to_string(schemas, ', '));
+END $$;
+
+-- Does what follows the commit. The dump's data is live, so nothing here may fail the import.
+CREATE FUNCTION pg_temp.pm_finish() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  BEGIN
+    PERFORM pg_temp.pm_drop_replaced();
+  EXCEPTION WHEN OTHERS THEN
+    RAISE WARNING 'could not drop the replaced tables, which stay in the schemas pm_replaced_* until the next import: %', SQLERRM;
+  END;
+  PERFORM pg_temp.pm_validate_keys();
 END $$;

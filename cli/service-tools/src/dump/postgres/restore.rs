@@ -14,20 +14,21 @@
 
 use common::api::backups::TestDepth;
 
-use super::{FOOTER, Postgres, is_one_of, is_optional, preceded_by, quote, tolerate_existing_schema};
+use super::rewriting::{quote, tolerate_existing_schema};
+use super::staging::Staging;
+use super::tasks::{can_be_not_valid, stage_of};
+use super::{FOOTER, Postgres, is_one_of, is_optional, preceded_by};
 use crate::dump::lexer::Dialect;
 use crate::dump::statement::{Statement, StatementEnd};
 use crate::dump::{Decision, LoadPurpose, Rules};
 
 /// The commands that precede the dump. Only the last commit waits for the disk, which covers all earlier ones.
-pub(crate) const BEGIN_RESTORE: [&str; 3] =
-    ["SET synchronous_commit = off", include_str!("tasks.sql"), include_str!("rows.sql")];
+pub(crate) const BEGIN_RESTORE: [&str; 2] = ["SET synchronous_commit = off", include_str!("rows.sql")];
 /// The most failed statements that the server reports.
 const FAILURES_MAX: usize = 5_000;
 /// Statements that cannot wait for their turn as tasks: they change the session, or belong to large objects.
 const IMMEDIATE_STATEMENTS: [&str; 4] =
     ["SET ", "SELECT PG_CATALOG . LO_CREATE ", "SELECT PG_CATALOG . LOWRITE ", "SELECT PG_CATALOG . LO_UNLINK "];
-const INDEX_STATEMENTS: [&str; 3] = ["CREATE INDEX ", "CREATE UNIQUE INDEX ", "ALTER INDEX "];
 
 /// The stages whose tasks other connections may try.
 pub(crate) const PARALLEL_STAGES: [&str; 3] = ["indexes", "rules", "statistics"];
@@ -53,7 +54,9 @@ pub(crate) struct RowsFirst {
 }
 
 impl RowsFirst {
-    pub(crate) const fn new(import: Postgres, purpose: LoadPurpose) -> Self {
+    pub(crate) fn new(mut import: Postgres, purpose: LoadPurpose) -> Self {
+        // No application reads this database yet.
+        import.staging = Staging::default();
         Self { import, purpose, phase: RestorePhase::Definitions }
     }
 
@@ -89,9 +92,7 @@ impl RowsFirst {
             return call(&format!("pm_now('{kind}', "), statement);
         }
 
-        let is_key = head.contains(" ADD CONSTRAINT ") && !can_be_not_valid(head);
-        let is_index = is_key || is_one_of(head, &INDEX_STATEMENTS);
-        let stage = if is_index { "indexes" } else { "rules" };
+        let stage = stage_of(head);
         call(&format!("pm_later('{stage}', '{kind}', "), statement)
     }
 
@@ -233,27 +234,6 @@ impl Rules for RowsFirst {
     fn notices(&self) -> Vec<String> {
         self.import.notices()
     }
-}
-
-/// The statements that do what must precede a stage, and then print one line with its tasks.
-pub(crate) fn begin_stage(stage: &str) -> String {
-    format!(
-        r"
-        CALL pg_temp.pm_before_{stage}();
-        SET client_encoding = 'UTF8';
-        \pset format unaligned \pset tuples_only on \out
-        SELECT pg_temp.pm_parallel_tasks('{stage}');
-        \out /dev/null
-        "
-    )
-}
-
-/// True if the statement adds a check or a foreign key.
-fn can_be_not_valid(head: &str) -> bool {
-    let Some((_, rest)) = head.split_once(" ADD CONSTRAINT ") else {
-        return false;
-    };
-    head.starts_with("ALTER ") && (rest.contains(" CHECK ( ") || rest.contains(" FOREIGN KEY "))
 }
 
 /// Calls a procedure of `tasks.sql`, whose last argument is a statement.

@@ -7,21 +7,24 @@
 //! staged relations go live early. The import is then still correct, but readers wait for the rest of it.
 
 mod functions;
+mod keys;
 mod names;
+pub(super) mod preparation;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashSet;
 
 use self::functions::{Functions, has_query_in_string};
-use self::names::{QualifiedName, plain_name};
-use super::{is_one_of, quote};
+use self::names::{NameKey, QualifiedName, plain_name};
+use super::is_one_of;
+use super::rewriting::quote;
 use crate::dump::Decision;
 use crate::dump::statement::{Statement, StatementEnd};
 
 /// Defines the functions that are called here.
 pub(super) const FUNCTIONS: &str = include_str!("staging.sql");
-/// The line of `INFO_QUERY` for a database that has relations to protect, and nothing that prevents staging.
+/// The line of `INFO_QUERY` for a database that has nothing that prevents staging.
 const STAGING_FACT: &str = "staging";
 const GO_LIVE: &[u8] = b"SELECT pg_temp.pm_go_live(); ";
 
@@ -112,9 +115,11 @@ pub(super) struct Staging {
     /// The schemas of the staged relations. A position is the number of a staging schema.
     schemas: Vec<Vec<u8>>,
     /// The schemas and names of the staged relations, including indexes.
-    relations: HashSet<(Vec<u8>, Vec<u8>)>,
+    relations: HashSet<NameKey>,
     functions: Functions,
     has_postponed_cleaning: bool,
+    /// True if a foreign key between a staged and a live table waits for the end.
+    has_waiting_keys: bool,
     has_triggers: bool,
     /// True if a view calls a function that may read tables.
     has_reading_views: bool,
@@ -156,12 +161,11 @@ impl Staging {
             return Decision::LeaveOut;
         }
         if !is_one_of(head, LOCKING_CLEANING) {
-            return Decision::Replace(text);
+            return Decision::Replace(call("pm_clean_without_waiting", &[&text]));
         }
 
         self.has_postponed_cleaning = true;
-        let parts: [&[u8]; 3] = [b"SELECT pg_temp.pm_clean_later(", &quote(&text), b");"];
-        Decision::Replace(parts.concat())
+        Decision::Replace(call("pm_clean_later", &[&text]))
     }
 
     /// True while relations that the dump has dropped still exist, and so may hold on to their functions.
@@ -196,6 +200,10 @@ impl Staging {
         let names = names::find(statement, usize::MAX);
         let words: Vec<String> = statement.tokens().map(|token| statement.word(&token)).collect();
         self.functions.observe(statement, head, &names);
+        if let Some(text) = self.stage_key(statement, head, &names) {
+            return StagedStatement { before: Vec::new(), text: Some(text) };
+        }
+
         let is_unstaged = statement.end == StatementEnd::Later || is_one_of(head, UNSTAGED_STATEMENTS);
         if is_unstaged
             || self.changes_live_relation(head, &names)
@@ -216,7 +224,7 @@ impl Staging {
     }
 
     fn is_staged(&self, name: &QualifiedName) -> bool {
-        self.relations.contains(&(name.schema.clone(), name.name.clone()))
+        self.relations.contains(&name.key())
     }
 
     /// True if the statement creates a view that finds tables by their names when it runs.
@@ -297,44 +305,62 @@ impl Staging {
             self.relations.insert((first.schema.clone(), plain_name(&statement.text[token.range])));
         }
 
-        // An identity column names its sequence.
-        let follows_name =
-            |name: &&QualifiedName| words[..name.position].ends_with(&["SEQUENCE", "NAME"].map(String::from));
         let created = created_relation(head, names);
-        for relation in names.iter().filter(follows_name).chain(created) {
-            self.relations.insert((relation.schema.clone(), relation.name.clone()));
+        for relation in names.iter().filter(|name| is_identity_sequence(name, words)).chain(created) {
+            self.relations.insert(relation.key());
         }
 
         if created.is_none() || self.schemas.contains(&first.schema) {
             return Vec::new();
         }
-        let staging = format!(", '{}'); ", staging_schema(self.schemas.len()));
-        self.schemas.push(first.schema.clone());
-        let schema = quote(&statement.text[first.schema_range.clone()]);
-        let parts: [&[u8]; 3] = [b"SELECT pg_temp.pm_stage_schema(", &schema, staging.as_bytes()];
-        parts.concat()
+        self.create_schema(statement, first)
+    }
+
+    /// The statement that creates the staging schema for a name, unless that exists.
+    fn create_schema(&mut self, statement: &Statement<'_>, name: &QualifiedName) -> Vec<u8> {
+        let number = self.schemas.iter().position(|schema| *schema == name.schema).unwrap_or_else(|| {
+            self.schemas.push(name.schema.clone());
+            self.schemas.len() - 1
+        });
+        let schema = &statement.text[name.schema_range.clone()];
+        [call("pm_stage_schema", &[schema, staging_schema(number).as_bytes()]), b" ".to_vec()].concat()
     }
 
     /// The text of a statement with the staging schemas. None if it names no staged relation.
     fn rename(&self, statement: &Statement<'_>, names: &[QualifiedName]) -> Option<Vec<u8>> {
-        let edits: Vec<_> = names
-            .iter()
-            .filter(|name| self.is_staged(name))
-            .filter_map(|name| {
-                let number = self.schemas.iter().position(|schema| *schema == name.schema)?;
-                Some((name.schema_range.clone(), staging_schema(number)))
-            })
-            .collect();
+        self.rename_all(statement, names.iter().filter(|name| self.is_staged(name)))
+    }
+
+    /// The text of a statement in which these names have their staging schemas. None if there are no such names.
+    fn rename_all<'a>(
+        &self,
+        statement: &Statement<'_>,
+        names: impl Iterator<Item = &'a QualifiedName>,
+    ) -> Option<Vec<u8>> {
+        let edits: Vec<_> =
+            names.filter_map(|name| Some((name.schema_range.clone(), self.staging_schema_of(name)?))).collect();
         (!edits.is_empty()).then(|| statement.replace(&edits))
+    }
+
+    fn staging_schema_of(&self, name: &QualifiedName) -> Option<String> {
+        self.schemas.iter().position(|schema| *schema == name.schema).map(staging_schema)
     }
 }
 
 /// Creates a function, even if a live relation still uses an old function that cannot be replaced in place.
 pub(super) fn create_function(statement: &Statement<'_>) -> Decision {
-    let name = quote(&statement.name(2));
-    let definition = quote(&statement.insert(0, " OR REPLACE"));
-    let parts: [&[u8]; 5] = [b"SELECT pg_temp.pm_create_function(", &name, b", ", &definition, b");"];
-    Decision::Replace(parts.concat())
+    Decision::Replace(call("pm_create_function", &[&statement.name(2), &statement.insert(0, " OR REPLACE")]))
+}
+
+/// The statement that calls a function of the import with these strings.
+fn call(function: &str, arguments: &[&[u8]]) -> Vec<u8> {
+    let arguments: Vec<Vec<u8>> = arguments.iter().map(|argument| quote(argument)).collect();
+    [format!("SELECT pg_temp.{function}(").as_bytes(), &arguments.join(&b", "[..]), b");"].concat()
+}
+
+/// True for the name that an identity column gives its sequence.
+fn is_identity_sequence(name: &QualifiedName, words: &[String]) -> bool {
+    words[..name.position].ends_with(&["SEQUENCE", "NAME"].map(String::from))
 }
 
 fn staging_schema(number: usize) -> String {

@@ -2,7 +2,7 @@
 
 -- Each schema of the dump, and the schema in which its relations wait.
 CREATE TEMPORARY TABLE pm_staged (schema text PRIMARY KEY, staging text NOT NULL);
--- The statements of `pg_dump --clean` that would lock live relations.
+-- The statements that would lock live relations, such as those of `pg_dump --clean`.
 CREATE TEMPORARY TABLE pm_cleaning (id bigint GENERATED ALWAYS AS IDENTITY, statement text NOT NULL);
 
 -- New relations get the same default privileges there as in their own schema.
@@ -10,8 +10,11 @@ CREATE FUNCTION pg_temp.pm_stage_schema(name text, staging text) RETURNS void LA
 DECLARE
   granting text;
 BEGIN
+  INSERT INTO pm_staged VALUES ((parse_ident(name))[1], staging) ON CONFLICT DO NOTHING;
+  IF NOT FOUND THEN
+    RETURN;
+  END IF;
   EXECUTE format('CREATE SCHEMA %I', staging);
-  INSERT INTO pm_staged VALUES ((parse_ident(name))[1], staging);
 
   FOR granting IN
     SELECT format('ALTER DEFAULT PRIVILEGES IN SCHEMA %I GRANT %s ON %s TO %s %s', staging, privilege_type,
@@ -27,6 +30,14 @@ END $$;
 CREATE FUNCTION pg_temp.pm_clean_later(statement text) RETURNS void LANGUAGE sql AS $$
   INSERT INTO pm_cleaning (statement) VALUES (statement)
 $$;
+
+-- Drops an object such as a function, unless that has to wait. It would lock a view or a table only to find that this
+-- still uses the object, and readers would queue behind it.
+CREATE FUNCTION pg_temp.pm_clean_without_waiting(statement text) RETURNS void LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+BEGIN
+  EXECUTE statement;
+EXCEPTION WHEN lock_not_available THEN NULL;
+END $$;
 
 -- Executes a `CREATE OR REPLACE FUNCTION`, which cannot change a result type or the name of a parameter. The cleaning
 -- could not drop the old function while live relations used it, so the overload that is in the way is moved aside.
@@ -79,6 +90,7 @@ BEGIN
     EXECUTE format('DROP SCHEMA %I', staged.staging);
   END LOOP;
 
+  PERFORM pg_temp.pm_detach_replaced();
   DELETE FROM pm_cleaning;
   DELETE FROM pm_staged;
 END $$;
@@ -91,6 +103,8 @@ DECLARE
   attempts_max CONSTANT int := 30;
   usual_timeout CONSTANT text := current_setting('lock_timeout');
 BEGIN
+  PERFORM pg_temp.pm_analyze_staged();
+
   FOR attempt IN 1..attempts_max LOOP
     BEGIN
       PERFORM set_config('lock_timeout', CASE attempt % 2 WHEN 1 THEN '500ms' ELSE '1500ms' END, true);

@@ -12,19 +12,14 @@ CREATE FUNCTION pg_temp.pm_analyzing(loaded oid[]) RETURNS SETOF text LANGUAGE s
   FROM (SELECT *, bool_and(is_loaded) OVER (PARTITION BY root) AS is_whole FROM filled) AS tables WHERE is_loaded
 $$;
 
--- Analyzes the tables of which this transaction has changed a tenth, which is also autovacuum's threshold.
-CREATE FUNCTION pg_temp.pm_analyze_changes() RETURNS void LANGUAGE plpgsql AS $$
+-- The tables that were analyzed while they were staged, with their counts of changes and their indexes at that time.
+CREATE TEMPORARY TABLE pm_analyzed (relation oid PRIMARY KEY, changes bigint NOT NULL, indexes oid[] NOT NULL);
+
+CREATE FUNCTION pg_temp.pm_analyze(tables oid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  changed oid[] := ARRAY(
-    SELECT relid FROM pg_stat_xact_user_tables JOIN pg_class c ON c.oid = relid
-    WHERE n_tup_ins + n_tup_upd + n_tup_del > greatest(reltuples, 0) / 10);
   analyzing text;
 BEGIN
-  IF cardinality(changed) = 0 THEN
-    RETURN;
-  END IF;
-
-  FOR analyzing IN SELECT pg_temp.pm_analyzing(changed) LOOP
+  FOR analyzing IN SELECT pg_temp.pm_analyzing(tables) WHERE cardinality(tables) > 0 LOOP
     BEGIN
       EXECUTE analyzing;
     EXCEPTION WHEN OTHERS THEN
@@ -32,3 +27,20 @@ BEGIN
     END;
   END LOOP;
 END $$;
+
+CREATE FUNCTION pg_temp.pm_analyze_staged() RETURNS void LANGUAGE sql AS $$
+  INSERT INTO pm_analyzed
+  SELECT relid, n_tup_ins + n_tup_upd + n_tup_del, ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = relid)
+  FROM pg_stat_xact_user_tables JOIN pm_staged ON staging = schemaname;
+
+  SELECT pg_temp.pm_analyze(ARRAY(SELECT relation FROM pm_analyzed));
+$$;
+
+-- Analyzes the tables of which this transaction has changed a tenth, which is also autovacuum's threshold. An index on
+-- an expression has statistics of its own.
+CREATE FUNCTION pg_temp.pm_analyze_changes() RETURNS void LANGUAGE sql AS $$
+  SELECT pg_temp.pm_analyze(ARRAY(
+    SELECT relid FROM pg_stat_xact_user_tables JOIN pg_class c ON c.oid = relid LEFT JOIN pm_analyzed ON relation = relid
+    WHERE n_tup_ins + n_tup_upd + n_tup_del - coalesce(changes, 0) > greatest(reltuples, 0) / 10
+      OR EXISTS (SELECT FROM pg_index WHERE indrelid = relid AND indexprs IS NOT NULL AND indexrelid <> ALL (indexes))))
+$$;

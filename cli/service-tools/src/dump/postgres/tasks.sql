@@ -1,4 +1,5 @@
--- Runs the statements of a restore, each in its own transaction, and remembers those that fail.
+-- Runs the statements of a restore, each in its own transaction, and remembers those that fail. An import only uses
+-- the tasks to offer them to other connections.
 
 -- When a task runs. `restore.rs` says what belongs to each stage.
 CREATE TYPE pg_temp.pm_stage AS ENUM ('definitions', 'rows', 'indexes', 'rules', 'statistics', 'privileges');
@@ -129,8 +130,8 @@ BEGIN
   CALL pg_temp.pm_try_all(closed_stage, true, has_progressed);
 END $$;
 
--- The open tasks of a stage that other connections can try, as JSON for `parallel.rs`. A connection takes longer than the
--- task of a small table. The checks of parents and children depend on their order.
+-- The open tasks of a stage that other connections can try, as JSON for `parallel.rs`. Handing over the task of a small table
+-- takes longer than running it. The checks of parents and children depend on their order.
 CREATE FUNCTION pg_temp.pm_parallel_tasks(wanted pg_temp.pm_stage) RETURNS json LANGUAGE sql AS $$
   WITH patterns AS (
     SELECT format('^(?:CREATE (?:UNIQUE )?INDEX %1$s ON|ALTER TABLE(?: ONLY)?|ANALYZE) (%1$s(?:[.]%1$s)?)', name) AS target,
@@ -141,8 +142,7 @@ CREATE FUNCTION pg_temp.pm_parallel_tasks(wanted pg_temp.pm_stage) RETURNS json 
     SELECT id, rtrim(statement, ';') || ' /* pg_temp.pm_task */' AS statement, statement LIKE 'CREATE %' AS shares_tables,
       to_regclass(substring(statement FROM target))::oid AS target, to_regclass(substring(statement FROM referenced))::oid AS referenced
     FROM pm_tasks, patterns
-    -- A statement is an argument of a program, which is limited to 128 KiB.
-    WHERE stage = wanted AND outcome IS NULL AND (stage <> 'rules' OR kind = 'constraint') AND octet_length(statement) < 100000
+    WHERE stage = wanted AND outcome IS NULL AND (stage <> 'rules' OR kind = 'constraint')
       AND current_setting('server_encoding') <> 'SQL_ASCII'
   )
   SELECT json_build_object(

@@ -1,7 +1,7 @@
 //! Dumps of data turn off all triggers, so that their rows can come in any order. Only a superuser may do that, because
 //! foreign keys are triggers too. An import drops the foreign keys instead, and adds them again at its end.
 
-use super::quote;
+use super::rewriting::quote;
 use crate::dump::Decision;
 use crate::dump::statement::Statement;
 

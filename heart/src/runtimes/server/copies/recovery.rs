@@ -60,6 +60,11 @@ const FORGET_STATISTICS_SCRIPT: &str = r"
 DELETE FROM pg_statistic WHERE starelid >= 16384;
 DELETE FROM pg_statistic_ext_data;
 ";
+/// Removes what imports have next to the application's tables. No command that scrubs the data knows those rows.
+const DROP_IMPORTS_SCRIPT: &str = r"
+SELECT format('DROP SCHEMA %I CASCADE', nspname) FROM pg_namespace
+    WHERE nspname ~ '^pm_(staged_[0-9]+|replaced_[0-9]+|overwritten)$' \gexec
+";
 /// A query for the extensions of a database that these programs lack.
 const MISSING_EXTENSIONS_QUERY: &str =
     "SELECT extname FROM pg_extension WHERE extname NOT IN (SELECT name FROM pg_available_extensions);";
@@ -144,7 +149,7 @@ fn hand_over(access: &ServerAccess<'_>, recovery: &Recovery) -> io::Result<()> {
         access.script("postgres", &with_names(DROP_ROLES_SCRIPT))?;
     }
     if recovery.recipient == Recipient::Preview {
-        access.script(owner, FORGET_STATISTICS_SCRIPT)?;
+        access.script(owner, &format!("{DROP_IMPORTS_SCRIPT}{FORGET_STATISTICS_SCRIPT}"))?;
     }
     for database in databases {
         access.script(database, FORGET_PASSWORDS_SCRIPT)?;

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Tables that are large enough for several connections, and for an import to begin before its input has ended.
-const ORDERS: &str = "
+pub(super) const ORDERS: &str = "
 CREATE TABLE users AS SELECT n AS id, md5(n::text) AS name FROM generate_series(1, 30000) n;
 ALTER TABLE users ADD PRIMARY KEY (id);
 CREATE TABLE orders (id serial PRIMARY KEY, buyer int REFERENCES users, note text CHECK (note <> ''));
@@ -24,13 +24,18 @@ const ANALYZED_COLUMNS: &str = "SELECT count(*) FROM pg_stats WHERE tablename = 
 const NEXT: [&str; 2] = ["--database", "next"];
 
 /// Starts an import whose input the test writes.
-fn start_import(databases: &Databases, options: &[&str]) -> Result<Child> {
+pub(super) fn start_import(databases: &Databases, options: &[&str]) -> Result<Child> {
+    start_client(databases, &[&["import"], options].concat())
+}
+
+/// Starts `pm service client` in a process group of its own.
+pub(super) fn start_client(databases: &Databases, words: &[&str]) -> Result<Child> {
     let mut command = Command::new(pm_program()?);
-    command.args(["service", "client", "import"]).args(options).env("PM_SERVICES", &databases.services);
+    command.args(["service", "client"]).args(words).env("PM_SERVICES", &databases.services).process_group(0);
     Ok(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?)
 }
 
-async fn finish_import(mut import: Child, input: &[u8]) -> Result<Output> {
+pub(super) async fn finish_import(mut import: Child, input: &[u8]) -> Result<Output> {
     let mut pipe = import.stdin.take().context("it reads")?;
     pipe.write_all(input).await?;
     drop(pipe);

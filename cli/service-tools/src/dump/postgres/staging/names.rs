@@ -8,6 +8,9 @@ use crate::dump::statement::{Statement, Token};
 /// The keywords after which expressions are computed for the rows of a dump. After `DEFAULT`, they are not.
 const COMPUTING_KEYWORDS: [&str; 5] = ["CHECK", "EXCLUDE", "GENERATED", "INDEX", "PARTITION"];
 
+/// A schema and a name, as the server stores them.
+pub(super) type NameKey = (Vec<u8>, Vec<u8>);
+
 /// A name such as `public.orders`.
 #[derive(Debug)]
 pub(super) struct QualifiedName {
@@ -19,6 +22,12 @@ pub(super) struct QualifiedName {
     pub(super) position: usize,
     /// True within an expression that is computed for each row, if the statement defines a table or an index.
     pub(super) is_computed: bool,
+}
+
+impl QualifiedName {
+    pub(super) fn key(&self) -> NameKey {
+        (self.schema.clone(), self.name.clone())
+    }
 }
 
 /// The names within the first tokens of a statement, in order.
