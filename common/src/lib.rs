@@ -60,6 +60,7 @@ pub mod revision;
 pub mod rights;
 pub mod routing_table;
 pub mod rules;
+pub mod schema;
 pub mod secret;
 pub mod server_copies;
 pub mod settings;

@@ -66,7 +66,7 @@ pub(crate) const PLATFORM: &str = "/run/paasmaker";
 /// The runtime's commands, as processes in the sandbox see them.
 pub(crate) const COMMANDS: &str = "/run/paasmaker/bin";
 /// `pm`, as processes in the sandbox see it.
-pub(crate) const PM: &str = "/run/paasmaker/pm";
+pub(crate) const PM: &str = common::api::runs::SANDBOX_PM;
 /// The script to run, if there is one.
 pub(crate) const SCRIPT: &str = "/run/paasmaker/script.sh";
 

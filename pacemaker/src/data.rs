@@ -16,7 +16,7 @@ mod archives;
 pub(crate) mod backups;
 mod broken_servers;
 pub(crate) mod bucket;
-mod client;
+pub(crate) mod client;
 mod database_checks;
 mod file_stream;
 mod gzip;

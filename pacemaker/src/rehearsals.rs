@@ -3,6 +3,8 @@
 //! `pacemaker_core::procedures::rehearsing` has the stages, and `pacemaker_views::rehearsals` the decisions. A new
 //! leader repeats the stage that its predecessor had not recorded.
 
+pub(crate) mod baselines;
+mod inspection;
 mod visit;
 
 use std::sync::Arc;
@@ -11,7 +13,9 @@ use std::time::Duration;
 use common::api::logs::{LogEntry, LogLine, LogSearch, TAIL_MAX};
 use common::api::rehearsals::Rehearsal;
 use common::id::{ApplicationId, JobId};
+use common::job::StepName;
 use common::locks::BlockingLock;
+use common::protocol::Feature;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ContinueRehearsal, InterruptRehearsal, Rejection};
@@ -22,6 +26,7 @@ use pacemaker_views::isolation::air_gaps;
 use pacemaker_views::rehearsals::{self, room, verdict};
 use tokio_util::sync::CancellationToken;
 
+use self::inspection::Inspection;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::http::{Api, masked_requests};
 use crate::services::locks::{self, LockSamples};
@@ -45,6 +50,8 @@ pub(crate) struct RehearsalTask {
     /// True if the release commands began under an earlier leader, whose samples are lost.
     has_missed_locks: bool,
     samples: Option<LockSamples>,
+    /// The copy's databases before the migration. They are too large for the log, so a new leader lacks them.
+    inspection: Option<Inspection>,
 }
 
 impl Duty for Rehearsals {
@@ -57,7 +64,7 @@ impl Duty for Rehearsals {
     fn due(&mut self, state: &State) -> Vec<(JobId, RehearsalTask)> {
         let tasks = rehearsals::due_rehearsals(state).into_iter().map(|job| {
             let has_missed_locks = stage_of(state, job) >= Some(RehearsalStage::Migrating);
-            (job, RehearsalTask { job, has_missed_locks, samples: None })
+            (job, RehearsalTask { job, has_missed_locks, samples: None, inspection: None })
         });
         tasks.collect()
     }
@@ -136,21 +143,15 @@ async fn work_on_stage(api: &Api, task: &mut RehearsalTask, work: &RunningRehear
 /// Does the work of a stage that is the leader's. In any other stage, this never returns.
 async fn results_of_stage(
     api: &Api,
-    task: &RehearsalTask,
+    task: &mut RehearsalTask,
     work: &RunningRehearsal,
 ) -> Result<ContinueRehearsal, Rejection> {
     let mut run = None;
-    let report = match work.stage {
+    let mut report = match work.stage {
         RehearsalStage::Planning => plan(api, work).await?,
-        RehearsalStage::VisitingBefore => {
-            let recovery_time = work.copy.map(|(_, created)| api.replica.now().since(created));
-            Rehearsal { recovery_time, pages: visit::visit_pages(api, work).await, ..work.report.clone() }
+        RehearsalStage::VisitingBefore | RehearsalStage::VisitingMigrated | RehearsalStage::VisitingNew => {
+            visit_and_inspect(api, task, work).await?
         }
-        RehearsalStage::VisitingMigrated => {
-            let report = with_migration(api, task, work).await;
-            Rehearsal { pages: visit::visit_pages(api, work).await, ..report }
-        }
-        RehearsalStage::VisitingNew => Rehearsal { pages: visit::visit_pages(api, work).await, ..work.report.clone() },
         RehearsalStage::PlacingCommand => {
             run = Some(api.replica.read(|state| rehearsals::place_command(state, work))?);
             work.report.clone()
@@ -167,10 +168,51 @@ async fn results_of_stage(
         | RehearsalStage::Migrating
         | RehearsalStage::Switching
         | RehearsalStage::RunningCommand
+        | RehearsalStage::RollingBack
         | RehearsalStage::Deleting => std::future::pending().await,
     };
 
+    if !api.replica.read(|state| state.supports(Feature::RehearsalEvidence)) {
+        report.downgrade();
+    }
     Ok(ContinueRehearsal { job: task.job, stage: work.stage, report: Box::new(report), run })
+}
+
+/// Requests the pages, and inspects the databases on both sides of the migration. Pages may add and delete rows, so
+/// none is requested between these two inspections. Without release commands, the new release's start is its migration.
+async fn visit_and_inspect(
+    api: &Api,
+    task: &mut RehearsalTask,
+    work: &RunningRehearsal,
+) -> Result<Rehearsal, Rejection> {
+    let has_release_commands = api.replica.read(|state| {
+        state.job(task.job).is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Release))
+    });
+    let (stage_before, stage_after) = if has_release_commands {
+        (RehearsalStage::VisitingBefore, RehearsalStage::VisitingMigrated)
+    } else {
+        (RehearsalStage::VisitingMigrated, RehearsalStage::VisitingNew)
+    };
+
+    let mut report = work.report.clone();
+    if work.stage == RehearsalStage::VisitingBefore {
+        report.recovery_time = work.copy.map(|(_, created)| api.replica.now().since(created));
+    } else if work.stage == RehearsalStage::VisitingMigrated {
+        report = with_migration(api, task, work).await;
+    }
+
+    if work.stage == stage_after {
+        inspection::compare(api, work, task.inspection.as_mut(), &mut report).await;
+    }
+    report.pages = visit::visit_pages(api, work).await?;
+
+    if work.stage == stage_before {
+        task.inspection = Inspection::begin(api, work, &mut report).await;
+    } else if work.stage == RehearsalStage::VisitingNew {
+        // Some code migrates at its first request, or at its start in addition to its release commands.
+        inspection::compare(api, work, task.inspection.as_mut(), &mut report).await;
+    }
+    Ok(report)
 }
 
 /// Waits for the rehearsal's turn, and chooses its data and its pages.

@@ -22,6 +22,7 @@ pub(crate) mod read_only;
 mod redis;
 mod renewal;
 mod retained;
+pub(crate) mod schemas;
 mod servers;
 mod settings;
 mod shared_directory;
@@ -43,9 +44,11 @@ use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
 use common::manifest::service::{VALKEY, VALKEY_PREFIX, runs_in_image};
+use common::schema::{Schema, SchemaDepth};
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
+use pacemaker_core::State;
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
@@ -229,6 +232,11 @@ trait Provider: Sync {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only PostgreSQL and MySQL report their locks"))
     }
 
+    /// The tables and columns of a database.
+    async fn schema(&self, _: ServiceRequest, _: SchemaDepth) -> io::Result<Schema> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "only PostgreSQL and MySQL have a schema"))
+    }
+
     /// Ends a session of a database. False if the database has no such session.
     async fn end_session(&self, _: ServiceRequest, _: i32) -> io::Result<bool> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only the sessions of PostgreSQL and MySQL can be ended"))
@@ -398,6 +406,18 @@ pub(crate) async fn end_session(
 ) -> io::Result<bool> {
     let request = request_by_name(application, service, context)?;
     tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.end_session(request, process)).await?
+}
+
+/// The services of an application that have one of these kinds.
+pub(crate) fn databases_of(state: &State, id: ApplicationId, kinds: &[&str]) -> Vec<ServiceName> {
+    let Some(application) = state.applications().get(&id) else {
+        return Vec::new();
+    };
+
+    let has_kind = |service: &&ServiceSpec| {
+        service_kinds::kind_of(state, id, service).is_some_and(|kind| kinds.contains(&kind.as_str()))
+    };
+    application.services.iter().filter(has_kind).map(|service| service.name.clone()).collect()
 }
 
 /// A query on one line. A long query loses its middle, because its tables and conditions follow its columns.

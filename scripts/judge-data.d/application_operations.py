@@ -182,6 +182,8 @@ SETTINGS = [
     ),
     command("POST ~/revealed-variables", "pm env get $application QUEUE --type worker", **ORDINARY),
     request("PUT /v1/jobs/{job}/findings", "[]"),
+    request("PUT ~/rehearsal-login", '{"header": "Cookie", "value": "session=judge"}'),
+    command("DELETE ~/rehearsal-login", "pm release login $application --remove"),
     command("PUT ~/proof-schedule", "pm app recovery $application --every off"),
     command(
         "POST ~/rehearsals",

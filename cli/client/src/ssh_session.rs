@@ -34,7 +34,7 @@ const PIPE_CLOSE_WAIT_MS: u16 = 100;
 /// The command line of the session. No shell sees it.
 pub(crate) fn read_command_line() -> CommandResult<Vec<OsString>> {
     // `pm` has this path only in a sandbox.
-    if std::env::args_os().next().is_none_or(|program| program != service::PM) {
+    if std::env::args_os().next().is_none_or(|program| program != common::api::runs::SANDBOX_PM) {
         let reason = "the node does not isolate applications, so the session would see its files";
         return Err(CommandError::failed(ACTION, reason).next("`pm node show` says what a node lacks"));
     }

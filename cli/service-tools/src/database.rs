@@ -94,6 +94,8 @@ impl Database {
             | ClientTask::Discard
             | ClientTask::List
             | ClientTask::Read
+            | ClientTask::Inspect
+            | ClientTask::Search
             | ClientTask::Unpack
             | ClientTask::Send
             | ClientTask::Receive
@@ -123,6 +125,8 @@ impl Database {
             | ClientTask::Discard
             | ClientTask::List
             | ClientTask::Read
+            | ClientTask::Inspect
+            | ClientTask::Search
             | ClientTask::Unpack
             | ClientTask::Send
             | ClientTask::Receive

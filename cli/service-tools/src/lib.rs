@@ -10,6 +10,7 @@ mod failure;
 mod input;
 pub mod kept_paths;
 mod report;
+mod source_search;
 
 use std::path::PathBuf;
 
@@ -17,6 +18,7 @@ use clap::{Args, ValueEnum};
 use common::api::backups::TestDepth;
 use common::id::ServiceName;
 use common::manifest::service::KINDS;
+use common::schema::SchemaDepth;
 use serde_json::{Map, Value};
 
 use self::database::Database;
@@ -77,6 +79,10 @@ pub enum ClientTask {
     List,
     /// Write the file of a directory that standard input names.
     Read,
+    /// Print the tables and columns of the SQLite databases in all directories.
+    Inspect,
+    /// Print where the application's source names the tables and columns from standard input.
+    Search,
     /// Print the service's URL.
     Url,
     /// Connect standard input and output to the server.
@@ -114,7 +120,7 @@ pub(crate) struct DataSelector {
     /// Take the tables from the backup on standard input.
     #[arg(long, requires = "tables")]
     from_input: bool,
-    /// Leave out the rows in a test.
+    /// Leave out the rows in a test or an inspection.
     #[arg(long)]
     schema: bool,
     /// Complete a backup despite such files, and report them.
@@ -138,6 +144,13 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     let task = *task;
     if task.is_on_all_directories() {
         return directory::transfer::run(task, &directories()?, selector);
+    }
+    if task == ClientTask::Inspect {
+        let depth = if selector.schema { SchemaDepth::Columns } else { SchemaDepth::Rows };
+        return directory::schemas::print(&named_directories()?, depth);
+    }
+    if task == ClientTask::Search {
+        return source_search::run();
     }
 
     if task == ClientTask::Export && !selector.tables.is_empty() {
@@ -209,6 +222,15 @@ fn directories() -> Result<Vec<PathBuf>, ToolError> {
         (is_directory && credentials.get("shared").is_none()).then(|| path.into())
     });
     Ok(paths.collect())
+}
+
+/// The paths of all directory services, by their names.
+fn named_directories() -> Result<Vec<(String, PathBuf)>, ToolError> {
+    let directories = services()?.into_iter().filter_map(|(name, credentials)| match service_of(credentials)? {
+        Service::Directory(path) => Some((name, path)),
+        Service::Database(_) | Service::Bucket => None,
+    });
+    Ok(directories.collect())
 }
 
 /// The service with these credentials. None if it has no data that these tools can use.

@@ -3,6 +3,7 @@
 //! They extend [`PageRequest`] and [`PageResponse`] with what the log does not store.
 
 use common::api::conditions::{PageRequest, PageResponse};
+use common::api::rehearsals::RehearsalLogin;
 use serde::{Deserialize, Serialize};
 
 /// A request for a page.
@@ -14,6 +15,9 @@ pub struct PageSearch {
     /// True to read the page's HTML too, within the same time limit.
     #[serde(default)]
     pub seeks_installer: bool,
+    /// The header with which a rehearsal logs in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<RehearsalLogin>,
 }
 
 /// The result of a [`PageSearch`].

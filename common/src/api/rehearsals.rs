@@ -1,15 +1,21 @@
 //! Rehearsals: a release is tried on a copy of production's data. Without a new release, they prove a recovery.
 
+mod login;
+mod migration;
+
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::login::{LoginError, REMOVE_LOGIN, RehearsalLogin, SET_LOGIN};
+pub use self::migration::{BrokenStatement, MigrationEffects, SchemaChange, SchemaChangeKind};
 use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::air_gap::Refusal;
 use crate::id::{ApplicationId, InstanceTypeName, JobId, ServiceName, VersionNumber};
 use crate::locks::BlockingLock;
 use crate::rights::UserRole;
+use crate::schema::SchemaName;
 use crate::time::{Span, Timestamp};
 
 /// Rehearse a release that is built, or prove the recovery of the current release.
@@ -36,6 +42,8 @@ pub const TIME_LIMIT_MAX: Span = Span::seconds(24 * 3_600);
 pub const LOCK_LIMIT_DEFAULT: Span = Span::seconds(1);
 /// The most paths that a user can name. Every pacemaker stores their results.
 pub const PATHS_MAX: usize = 20;
+/// The most changes of the schema that a user can accept, and that a result lists.
+pub const CHANGES_MAX: usize = 50;
 /// The longest path, with its query.
 pub const PATH_MAX_BYTES: usize = 512;
 
@@ -68,6 +76,9 @@ pub struct RehearsalOptions {
     pub time_limit: Option<Span>,
     /// The duration from which a lock fails the rehearsal; a second by default.
     pub lock_limit: Option<Span>,
+    /// The tables and columns that the migration changes on purpose, such as `orders` or `orders.coupon`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<String>,
 }
 
 /// The results of a rehearsal. They grow while it runs.
@@ -98,6 +109,8 @@ pub struct Rehearsal {
     pub release_command: Option<Span>,
     /// The longest lock of these commands that would have blocked visitors.
     pub lock: Option<BlockingLock>,
+    /// The effects of the migration on the databases; omitted unless they could be compared.
+    pub migration: Option<MigrationEffects>,
     /// The pages that were requested.
     pub pages: Vec<RehearsedPage>,
     /// The connections and name lookups that were refused, because the copy has no way out.
@@ -119,11 +132,56 @@ impl Rehearsal {
         self.problems.iter().any(|problem| problem.kind == ProblemKind::NoWorkingPage)
     }
 
-    /// Upgrade from format 7: uses only the kinds of problems that its programs can read.
-    pub fn downgrade_problems(&mut self) {
+    /// The first problem that shows that the release which was current does not work after the migration.
+    pub fn break_of_current_release(&self) -> Option<&RehearsalProblem> {
+        self.problems.iter().find(|problem| problem.kind == ProblemKind::BreaksCurrentRelease)
+    }
+
+    /// The tables and columns that the migration has removed or made required, with or without harm.
+    pub fn narrowed_names(&self) -> impl Iterator<Item = &SchemaName> {
+        let changes = self.migration.iter().flat_map(|migration| &migration.changes);
+        changes.filter(|change| change.kind != SchemaChangeKind::LostRows).map(|change| &change.name)
+    }
+
+    /// The names that a user must accept for the rehearsal to pass, with those that are accepted already. Empty if that
+    /// would not be enough, because something else has failed too.
+    pub fn names_to_accept(&self) -> Vec<String> {
+        let changes = || self.migration.iter().flat_map(|migration| &migration.changes);
+        let problem_count = changes().filter(|change| change.is_problem).count();
+        if problem_count == 0 || problem_count != self.problems.len() {
+            return Vec::new();
+        }
+        changes()
+            .filter(|change| change.is_problem || change.is_accepted)
+            .map(|change| change.name.to_string())
+            .collect()
+    }
+
+    /// The services in which the migration has changed the schema. If none is known, these are all but the caches.
+    pub fn changed_services(&self) -> Vec<&ServiceName> {
+        let changes = || self.migration.iter().flat_map(|migration| &migration.changes);
+        let is_changed = |service: &ServiceName| changes().any(|change| change.service() == service.as_str());
+        let services = self.data.iter().filter(|data| !data.is_cache).map(|data| &data.service);
+        services.filter(|service| changes().next().is_none() || is_changed(service)).collect()
+    }
+
+    /// Upgrade from format 7: leaves out the fields and the kinds of problems that its programs lack.
+    pub fn downgrade(&mut self) {
         for problem in &mut self.problems {
             if problem.kind == ProblemKind::NoWorkingPage {
                 problem.kind = ProblemKind::Interrupted;
+            } else if problem.kind == ProblemKind::LostRows {
+                problem.kind = ProblemKind::ReleaseCommandFailed;
+            }
+        }
+
+        self.migration = None;
+        for page in &mut self.pages {
+            page.is_newer_than_data = false;
+            page.is_logged_in = false;
+            page.production = None;
+            for result in [&mut page.before, &mut page.migrated, &mut page.new].into_iter().flatten() {
+                result.location = None;
             }
         }
     }
@@ -196,6 +254,14 @@ pub struct RehearsedPage {
     pub host: Option<String>,
     /// True if the page is known to work in production, because it is the health path or in the access log.
     pub works_in_production: bool,
+    /// True if the access log has the page only after the time of the data, which may therefore lack it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_newer_than_data: bool,
+    /// True if the copy's responses are those to the stored login.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_logged_in: bool,
+    /// The response of production without a login. It is only requested if the copy redirects or refuses the page.
+    pub production: Option<PageResult>,
     /// The response of the current release on the restored data.
     pub before: Option<PageResult>,
     /// The response of the current release after the new release commands.
@@ -210,6 +276,8 @@ pub struct RehearsedPage {
 pub struct PageResult {
     /// The status; omitted without a response.
     pub status: Option<u16>,
+    /// The target of a redirect, without its hostname and its query.
+    pub location: Option<String>,
     /// The time until the response.
     pub time: Span,
     /// The error in the instance's log, or else the beginning of the error page; omitted if the page works.
@@ -246,8 +314,10 @@ pub enum ProblemKind {
     ReleaseCommandFailed,
     /// The release commands would have blocked visitors for too long.
     LongLock,
-    /// A page of the current release fails after the new release commands.
+    /// After the migration, a page or a statement of the current release fails, or the schema no longer suits it.
     BreaksCurrentRelease,
+    /// The migration has deleted rows.
+    LostRows,
     /// The new release does not start.
     NewDoesNotStart,
     /// A page fails in the new release.
@@ -258,6 +328,6 @@ pub enum ProblemKind {
     CommandFailed,
     /// The rehearsal ended early for a reason that says nothing about the release.
     Interrupted,
-    /// Nothing has failed, but no page has worked either, so nothing is known.
+    /// Nothing has failed, but no page of the copy shows that the release works.
     NoWorkingPage,
 }

@@ -16,6 +16,9 @@ pub use crate::instance::RunEnd;
 use crate::rights::UserRole;
 use crate::time::Timestamp;
 
+/// The path of `pm` for the processes of applications.
+pub const SANDBOX_PM: &str = "/run/paasmaker/pm";
+
 /// Run a one-off command in a new instance of the current release. The instance ends with the command.
 pub const RUN: Endpoint<ApplicationId, NoQuery, Octets, Octets> = Endpoint::post(
     "/v1/applications/{application}/runs",

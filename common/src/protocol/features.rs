@@ -37,7 +37,7 @@ macro_rules! features {
 features! {
     8 => [
         ServerRestarts: "restarting a managed server",
-        RequiredPasses: "rehearsals in which no page has worked, and repositories that require a pass",
+        RequiredPasses: "repositories that require a passed rehearsal",
         ScaledPendingReleases: "scaling a release that is being deployed",
         PreviewsWithoutBackups: "previews without an archive and without scheduled backups",
         FilePacks: "backups of files that store only what has changed",
@@ -67,6 +67,7 @@ features! {
         ChannelsLeaveWithUsers: "removing the channels of a removed user",
         BuildsWhilePublishing: "workers that keep running while published code is built",
         ServerCopies: "copies of a PostgreSQL that are servers of their own",
+        RehearsalEvidence: "rehearsals that compare schemas, or log in",
         OnePlan: "one plan for all applications",
     ],
 }

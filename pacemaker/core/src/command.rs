@@ -142,6 +142,7 @@ commands! {
     procedures::first_start { ContinueFirstStart }
     procedures::rebalancing { Rebalance, ContinueRebalancing }
     procedures::rehearsing { Rehearse, ContinueRehearsal, InterruptRehearsal }
+    procedures::rehearsing::login { SetRehearsalLogin }
     procedures::restoring { RestoreData }
     procedures::returning { ReturnToPoint }
     protection { Protect, SetApprovers }

@@ -54,7 +54,7 @@ pub struct Deployment {
 
 impl LogCommand for Deployment {
     fn needs(&self) -> Option<Feature> {
-        self.release.needs()
+        self.release.needs().or_else(|| self.rehearsal.as_ref()?.needs())
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

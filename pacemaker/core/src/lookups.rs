@@ -30,3 +30,4 @@ pub mod services;
 pub mod stored_data;
 pub mod suitable_nodes;
 pub mod takeovers;
+pub mod verdicts;

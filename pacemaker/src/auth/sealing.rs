@@ -20,6 +20,8 @@ use serde_json::{Value, json};
 
 /// The name under which the password of an offer is sealed.
 pub(crate) const OFFER_SEAL_NAME: &str = "PM_OFFER";
+/// The name under which the login of rehearsals is sealed.
+pub(crate) const LOGIN_SEAL_NAME: &str = "PM_REHEARSAL_LOGIN";
 
 /// Seals and opens secrets.
 pub(crate) struct Sealer {

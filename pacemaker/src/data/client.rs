@@ -254,7 +254,7 @@ pub(super) fn last_line(errors: &[u8]) -> String {
 }
 
 /// Whether a client succeeded; otherwise, the error in its own words.
-pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
+pub(crate) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::conditions::{KILL_HUNG, PageRequest, PageResponse, REQUEST_PAGE};
+use common::api::rehearsals::RehearsalLogin;
 use common::id::ApplicationId;
 use common::time::Span;
 use futures_util::future::join_all;
@@ -61,11 +62,28 @@ pub(crate) fn start(duties: &mut Duties<'_>, examiner: Examiner) {
 impl Examiner {
     /// Requests a page. None if the heart cannot say.
     pub(crate) async fn get(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
+        self.wake(source).await;
+        self.get_if_awake(source, path).await
+    }
+
+    /// Like [`get`](Self::get), but with a login.
+    pub(crate) async fn get_logged_in(
+        &self,
+        source: &PageSource,
+        path: &str,
+        login: &RehearsalLogin,
+    ) -> Option<PageResponse> {
+        self.wake(source).await;
+        let request = PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT };
+        let search = PageSearch { request, seeks_installer: false, login: Some(login.clone()) };
+        self.post(source, REQUEST_PAGE, &search).await
+    }
+
+    async fn wake(&self, source: &PageSource) {
         let backend = &source.backend;
         if let Some(sleep) = &backend.sleep {
             self.waker.wake(backend.instance, backend.address, sleep).await;
         }
-        self.get_if_awake(source, path).await
     }
 
     async fn get_if_awake(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
@@ -76,7 +94,7 @@ impl Examiner {
     /// Requests a page, and asks whether it is an installer. None if the heart cannot say.
     async fn search_page(&self, source: &PageSource, path: &str) -> Option<SearchedPage> {
         let request = PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT };
-        self.post(source, REQUEST_PAGE, &PageSearch { request, seeks_installer: true }).await
+        self.post(source, REQUEST_PAGE, &PageSearch { request, seeks_installer: true, login: None }).await
     }
 
     async fn kill(&self, source: &PageSource, reason: &str) {

@@ -37,9 +37,9 @@ pub(super) fn new_value<'a>(api: &Api, change: &'a SettingChange) -> ApiResult<O
 
 /// Turns the options of a rehearsal into its order, and seals its command.
 pub(super) fn rehearsal_order(api: &Api, options: RehearsalOptions) -> ApiResult<RehearsalOrder> {
-    let RehearsalOptions { paths, command, time_limit, lock_limit } = options;
+    let RehearsalOptions { paths, command, time_limit, lock_limit, accepted } = options;
     let Some(program) = command.first() else {
-        return Ok(RehearsalOrder { paths, command: None, time_limit, lock_limit });
+        return Ok(RehearsalOrder { paths, command: None, time_limit, lock_limit, accepted });
     };
 
     let json = serde_json::to_string(&command).map_err(|error| Failure::internal("serializing a command", &error))?;
@@ -50,7 +50,7 @@ pub(super) fn rehearsal_order(api: &Api, options: RehearsalOptions) -> ApiResult
     }
 
     let command = SealedCommand { program: program.clone(), words: api.context.sealer.seal(SEALED_COMMAND, &json) };
-    Ok(RehearsalOrder { paths, command: Some(command), time_limit, lock_limit })
+    Ok(RehearsalOrder { paths, command: Some(command), time_limit, lock_limit, accepted })
 }
 
 pub(super) fn is_valid_value(value: &str) -> bool {

@@ -21,10 +21,11 @@ use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
+use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_raft::Replica;
 use pacemaker_views::data::server_copies::CopyHost;
 use pacemaker_views::instances::one_off::{
-    ClientPurpose, one_off, one_off_client, one_off_for_copies, one_off_next_to, one_off_reader,
+    ClientPurpose, one_off, one_off_client, one_off_for_copies, one_off_for_search, one_off_next_to, one_off_reader,
 };
 use pacemaker_views::routes::addresses;
 use tokio::time::timeout;
@@ -122,6 +123,11 @@ impl OneOffs {
         service: &ServiceName,
     ) -> Result<PreparedInstance, OneOffError> {
         self.complete(|state, id| one_off_reader(state, application, service, id))
+    }
+
+    /// Prepares an instance that has nothing of the application but the package of one release.
+    pub(crate) fn prepare_for_search(&self, target: VersionTarget) -> Result<PreparedInstance, OneOffError> {
+        self.complete(|state, id| one_off_for_search(state, target, id))
     }
 
     /// Prepares an instance of a managed PostgreSQL for work on its copies.

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::api::runs::{HeartRun, RunEnd, Terminal};
+use common::api::runs::{HeartRun, RunEnd, SANDBOX_PM, Terminal};
 use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
@@ -212,7 +212,27 @@ impl OneOffs {
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<RunningTask, OneOffError> {
         assigned.startup.clear();
-        let begin = start_frame(&delegated_run(assigned, arguments))?;
+        self.run_with_input(node, &delegated_run(assigned, arguments), input).await
+    }
+
+    /// Runs `pm` in an instance, with its package. The command is stopped if its input fails.
+    pub(crate) async fn run_in_package(
+        &self,
+        PreparedInstance { node, assigned }: PreparedInstance,
+        arguments: Vec<String>,
+        input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<RunningTask, OneOffError> {
+        let command = [vec![SANDBOX_PM.to_owned()], arguments].concat();
+        self.run_with_input(node, &HeartRun { is_delegated: false, ..delegated_run(assigned, command) }, input).await
+    }
+
+    async fn run_with_input(
+        &self,
+        node: NodeId,
+        run: &HeartRun,
+        input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<RunningTask, OneOffError> {
+        let begin = start_frame(run)?;
         let cancel = CancellationToken::new();
         let cancel_guard = cancel.clone().drop_guard();
         let chunks = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));

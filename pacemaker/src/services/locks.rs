@@ -11,12 +11,10 @@ use common::manifest::service::{MYSQL, POSTGRES};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::BoxStream;
-use pacemaker_core::State;
-use pacemaker_core::lookups::service_kinds;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{ServiceRequest, provider, request_by_name, with_timeout};
+use super::{ServiceRequest, databases_of, provider, request_by_name, with_timeout};
 use crate::context::ClusterContext;
 
 /// The blocking locks of a database. Each item is a new sample.
@@ -37,7 +35,7 @@ pub(crate) async fn sample(
     context: &ClusterContext,
     stop: &CancellationToken,
 ) -> LockSamples {
-    let databases = context.read(|state| sql_databases(state, application));
+    let databases = context.read(|state| databases_of(state, application, &[POSTGRES, MYSQL]));
     let runs = databases.into_iter().map(|service| async move {
         let mut tracker = LockTracker::default();
         let outcome = match request_by_name(application, &service, context) {
@@ -56,17 +54,6 @@ pub(crate) async fn sample(
         }
     }
     samples
-}
-
-fn sql_databases(state: &State, id: ApplicationId) -> Vec<ServiceName> {
-    let Some(application) = state.applications().get(&id) else {
-        return Vec::new();
-    };
-
-    let databases = application.services.iter().filter(|service| {
-        service_kinds::kind_of(state, id, service).is_some_and(|kind| [POSTGRES, MYSQL].contains(&kind.as_str()))
-    });
-    databases.map(|service| service.name.clone()).collect()
 }
 
 /// Adds samples of one database to the tracker, until `stop` is canceled or a sample fails.

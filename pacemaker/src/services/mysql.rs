@@ -6,6 +6,7 @@ mod definitions;
 mod login;
 mod read_only;
 mod routines;
+mod schema;
 mod sessions;
 
 use std::io;
@@ -14,6 +15,7 @@ use async_trait::async_trait;
 use common::api::standby::{DatabaseActivity, SlowSession};
 use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, Engine, SettingsProgress};
+use common::schema::{Schema, SchemaDepth};
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use mysql_async::Conn;
@@ -161,6 +163,14 @@ impl Provider for Mysql {
 
     async fn locks(&self, request: ServiceRequest) -> io::Result<LockStream> {
         activity::sample_locks(&request).await
+    }
+
+    async fn schema(&self, request: ServiceRequest, depth: SchemaDepth) -> io::Result<Schema> {
+        let database = Account::for_request(&request)?.name;
+        let mut connection = connect(&request).await?;
+        let schema = schema::read(&mut connection, &database, depth).await.map_err(io_error)?;
+        connection.disconnect().await.map_err(io_error)?;
+        Ok(schema)
     }
 
     async fn end_session(&self, request: ServiceRequest, process: i32) -> io::Result<bool> {

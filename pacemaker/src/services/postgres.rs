@@ -6,7 +6,9 @@ pub(super) mod copies;
 pub(super) mod extensions;
 mod read_only;
 mod role_settings;
+mod schema;
 mod sessions;
+pub(super) mod statements;
 mod tls;
 pub(super) mod wal;
 
@@ -17,6 +19,8 @@ use common::api::standby::{DatabaseActivity, SlowSession};
 use common::manifest::service;
 use common::manifest::service::settings::{AssignedSettings, SettingsProgress};
 use common::replication::{FAILURE_SETTING, NO_TIME_LIMITS, REVISION_SETTING};
+use common::schema::{Schema, SchemaDepth};
+use common::secret::Secret;
 use postgres_protocol::password::scram_sha_256;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config};
@@ -141,6 +145,10 @@ impl Provider for Postgres {
         activity::sample_locks(&request).await
     }
 
+    async fn schema(&self, request: ServiceRequest, depth: SchemaDepth) -> io::Result<Schema> {
+        schema::read(&connect_as_application(&request).await?, depth).await.map_err(|error| io_error(&error))
+    }
+
     async fn end_session(&self, request: ServiceRequest, process: i32) -> io::Result<bool> {
         sessions::end(&request, process).await
     }
@@ -182,18 +190,43 @@ async fn connect(request: &ServiceRequest) -> io::Result<Client> {
 }
 
 async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Client> {
+    let login = Login {
+        user: &request.offer()?.username,
+        password: &request.administrators_password()?,
+        database,
+        // If an application has created functions with the names of built-in functions, they must not run with the
+        // administrator's rights.
+        options: "-c search_path=pg_catalog",
+    };
+    log_in(&login, request).await
+}
+
+/// Connects with the rights and the search path of the application.
+async fn connect_as_application(request: &ServiceRequest) -> io::Result<Client> {
+    let account = Account::for_request(request)?;
+    log_in(&Login { user: &account.login, password: &account.password, database: &account.name, options: "" }, request)
+        .await
+}
+
+/// An account, and the database and the settings of its session.
+struct Login<'a> {
+    user: &'a str,
+    password: &'a Secret,
+    database: &'a str,
+    options: &'a str,
+}
+
+async fn log_in(login: &Login<'_>, request: &ServiceRequest) -> io::Result<Client> {
     let offer = request.offer()?;
     let time_limits = if request.is_managed { NO_TIME_LIMITS } else { "" };
     let mut config = Config::new();
     config
         .host(&offer.hostname)
         .port(offer.port)
-        .user(&offer.username)
-        .password(request.administrators_password()?.reveal())
-        .dbname(database)
-        // If an application has created functions with the names of built-in functions, they must not run with the
-        // administrator's rights.
-        .options(format!("-c search_path=pg_catalog {time_limits}").trim_end())
+        .user(login.user)
+        .password(login.password.reveal())
+        .dbname(login.database)
+        .options(format!("{} {time_limits}", login.options).trim())
         .application_name("paasmaker");
 
     let connected = await_greeting(offer, Box::pin(tls::connect(&config, request.tls_policy()))).await??;

@@ -33,6 +33,7 @@ use crate::first_start::FirstStarts;
 use crate::found_files::NightlyKeeping;
 use crate::http::{self, Api};
 use crate::rehearsals::Rehearsals;
+use crate::rehearsals::baselines::StatementBaselines;
 use crate::services::{ServerSettingsDuty, ServiceDuty};
 
 /// Starts the loops of the leader's duties, and those that every pacemaker runs, such as the copying of logs.
@@ -55,6 +56,7 @@ pub(super) fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &Cance
     duties.start(FirstStarts(Arc::clone(api)));
     duties.start(NightlyKeeping(Arc::clone(api)));
     duties.start(Rehearsals(Arc::clone(api)));
+    duties.start(StatementBaselines::new(context.clone()));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
     duties.start(ScheduledProofs { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });

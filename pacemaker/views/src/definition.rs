@@ -21,6 +21,7 @@ mod returning;
 mod risks;
 pub(crate) mod rollbacks;
 pub mod secrets;
+mod verdicts;
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationName, WorkspaceStub};

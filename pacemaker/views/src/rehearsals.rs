@@ -2,14 +2,20 @@
 //!
 //! - `data`: the backups that the copy gets.
 //! - `pages`: the pages to request, and the comparison of their responses.
+//! - `evidence`: what the pages show, given production's responses.
+//! - `schema`: the comparison of the databases before and after the migration.
+//! - `statements`: the time from which production's statements are those of its current code.
 //! - `room`: whether the copy fits, and when it must give way.
 //! - `verdict`: the problems, and what was not tried.
 //!
 //! `pacemaker/src/rehearsals.rs` sends the requests, and proposes the results.
 
 mod data;
+pub mod evidence;
 pub mod pages;
 pub mod room;
+pub mod schema;
+pub mod statements;
 pub mod verdict;
 
 use common::api::logs::LogLine;
@@ -64,12 +70,18 @@ pub fn plan(
 
     let data = data::choose_data(state, original, current);
     room::check_room(state, reports, original, &data)?;
+    let data_time = data.iter().filter_map(|service| service.at).min();
 
     Ok(Rehearsal {
         // Production may have changed while the release was built.
         current: current.number,
         migrates_first: data::lacks_migrations(original, &data),
-        pages: pages::choose_pages(state, current, &work.order.paths, requests),
+        pages: pages::choose_pages(
+            state,
+            current,
+            &work.order.paths,
+            &pages::popular_pages(current, requests, data_time),
+        ),
         data,
         ..work.report.clone()
     })

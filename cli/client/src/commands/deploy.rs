@@ -89,7 +89,7 @@ pub(crate) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     arguments.name = arguments.name.or_else(|| arguments.alias.clone());
 
     if !arguments.rehearse && arguments.rehearsal != RehearsalArguments::default() {
-        let reason = "`--path`, `--command`, `--time-limit` and `--max-lock` only apply to a rehearsal";
+        let reason = "`--path`, `--command`, `--time-limit`, `--max-lock` and `--accept` only apply to a rehearsal";
         return Err(CommandError::usage("deploy", reason).next("add `--rehearse`"));
     }
 

@@ -2,12 +2,14 @@
 //! prints its verdict.
 
 mod arguments;
+pub(crate) mod login;
 mod text;
 
 use clap::Args;
 use common::api::JobStarted;
 use common::api::rehearsals::{LIST, Rehearsal, RehearsalRequest, START, Verdict};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
+use common::text::shell_word;
 use serde::Serialize;
 
 pub(crate) use self::arguments::RehearsalArguments;
@@ -125,7 +127,7 @@ fn not_kept(job: JobId, action: &str) -> CommandError {
 /// Prints the results and the next step, and fails if the rehearsal has not passed.
 pub(crate) fn print_verdict(connection: &Connection, name: &ApplicationName, rehearsal: &Rehearsal) -> CommandResult {
     print(connection, name, rehearsal)?;
-    check_verdict(name, rehearsal)?;
+    check_verdict(connection, name, rehearsal)?;
 
     if let (Some(Verdict::Passed), Some(release)) = (rehearsal.verdict, rehearsal.release) {
         let application = with_workspace(name.as_str(), &connection.workspace);
@@ -141,7 +143,7 @@ fn print(connection: &Connection, name: &ApplicationName, rehearsal: &Rehearsal)
 }
 
 /// The error for a rehearsal that has a verdict, and has not passed.
-pub(crate) fn check_verdict(name: &ApplicationName, rehearsal: &Rehearsal) -> CommandResult {
+pub(crate) fn check_verdict(connection: &Connection, name: &ApplicationName, rehearsal: &Rehearsal) -> CommandResult {
     let Some(code) = rehearsal.verdict.and_then(Verdict::failure_code) else {
         return Ok(());
     };
@@ -156,7 +158,16 @@ pub(crate) fn check_verdict(name: &ApplicationName, rehearsal: &Rehearsal) -> Co
     } else {
         reason.to_owned()
     };
-    let next = "production is unchanged, and the copy is deleted; fix the cause, and rehearse again";
+
+    let mut next = "production is unchanged, and the copy is deleted; fix the cause, and rehearse again".to_owned();
+    let names: Vec<String> = rehearsal.names_to_accept().iter().map(|name| shell_word(name)).collect();
+    if let Some(release) = rehearsal.release.filter(|_| !names.is_empty()) {
+        let application = with_workspace(name.as_str(), &connection.workspace);
+        let names = names.join(" --accept ");
+        next = format!(
+            "{next}. If these changes are harmless, run `pm release rehearse {application} {release} --accept {names}`"
+        );
+    }
     Err(CommandError::new(code, action, reason).next(next).job(rehearsal.job))
 }
 

@@ -44,6 +44,8 @@ pub(crate) enum ReleaseVerb {
     Rehearse(RehearseArguments),
     /// List the results of an application's last rehearsals, or show one.
     Rehearsals(ResultsArguments),
+    /// Store the cookie or header with which rehearsals reach the pages behind a login.
+    Login(rehearsal::login::LoginArguments),
     /// Start a release's instances next to those of the current one.
     Start(ReleaseTarget),
     /// Stop a release's instances; their files stay on the nodes.
@@ -75,6 +77,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
         ReleaseVerb::Promote(arguments) => promote::run(connection, arguments).await,
         ReleaseVerb::Rehearse(arguments) => rehearsal::run(connection, arguments).await,
         ReleaseVerb::Rehearsals(arguments) => rehearsal::list(connection, arguments).await,
+        ReleaseVerb::Login(arguments) => rehearsal::login::run(connection, arguments).await,
         ReleaseVerb::Start(target) => run_release_action(connection, target, VersionAction::Start).await,
         ReleaseVerb::Stop(target) => run_release_action(connection, target, VersionAction::Stop).await,
         ReleaseVerb::Deregister(target) => run_release_action(connection, target, VersionAction::Deregister).await,

@@ -164,9 +164,6 @@ enum ClientTask {
     Connect,
 }
 
-/// The path of `pm` for processes of applications.
-pub(crate) const PM: &str = "/run/paasmaker/pm";
-
 pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandResult {
     match verb {
         ServiceVerb::List { application } => list::run(connection, application.as_ref()).await,
@@ -251,7 +248,7 @@ async fn run_client_with(
 /// The request that runs a task of a service's client.
 fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
     let task_name = task.to_possible_value().unwrap_or_default();
-    let mut command = vec![PM.to_owned()];
+    let mut command = vec![common::api::runs::SANDBOX_PM.to_owned()];
     command.extend(["service", "client", task_name.get_name()].map(str::to_owned));
     command.extend(target.service.iter().map(ToString::to_string));
     RunRequest {

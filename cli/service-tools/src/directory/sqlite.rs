@@ -24,7 +24,7 @@ const PAGE_BYTES: u64 = 512;
 /// The endings of files that belong to a database.
 pub(crate) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether a program may write to the databases while they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

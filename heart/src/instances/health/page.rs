@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use common::api::conditions::PageResponse;
+use common::api::rehearsals::RehearsalLogin;
 use common::id::InstanceId;
 use node::page_search::{PageSearch, SearchedPage};
 use parking_lot::Mutex;
@@ -51,7 +52,7 @@ impl Server {
 
         let probe = Probe { address, hostname: Some(&request.host), path: &request.path };
         let depth = if search.seeks_installer { ProbeDepth::Html } else { ProbeDepth::Head };
-        let result = tokio::time::timeout(request.timeout.duration(), probe.fetch(depth)).await;
+        let result = tokio::time::timeout(request.timeout.duration(), probe.fetch(depth, search.login.as_ref())).await;
         let is_installer = matches!(&result, Ok(Ok(response)) if installer::is_installer(&response.html));
         let has_timed_out = result.is_err();
         let location = match &result {
@@ -64,7 +65,9 @@ impl Server {
                 (Some(response.status), format!("status {}", response.status))
             }
             Ok(Ok(response)) => {
-                let summarize = move || excerpt(Masks::of(self.secrets.masked()).map(Arc::new), &response.prefix);
+                let login = search.login.iter().flat_map(RehearsalLogin::secret_parts).map(str::to_owned);
+                let secrets: Vec<String> = self.secrets.masked().iter().cloned().chain(login).collect();
+                let summarize = move || excerpt(Masks::of(&secrets).map(Arc::new), &response.prefix);
                 let text = host::spawn_blocking(summarize).await.unwrap_or_default();
                 (Some(response.status), format!("status {} ({text})", response.status))
             }

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::net::SocketAddr;
 
+use common::api::rehearsals::RehearsalLogin;
 use futures_util::future::{Either, select};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
@@ -48,18 +49,24 @@ pub(super) struct Probe<'a> {
 impl Probe<'_> {
     /// Sends the request on a new connection.
     pub(super) async fn send(&self) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
-        self.fetch(ProbeDepth::Head).await
+        self.fetch(ProbeDepth::Head, None).await
     }
 
-    /// Like [`send`](Self::send), but may also read a working page.
-    pub(super) async fn fetch(&self, depth: ProbeDepth) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
+    /// Like [`send`](Self::send), but may also read a working page, or log in.
+    pub(super) async fn fetch(
+        &self,
+        depth: ProbeDepth,
+        login: Option<&RehearsalLogin>,
+    ) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
         let stream = TcpStream::connect(self.address).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
 
         let address = self.address.to_string();
-        let request = instance_request::builder(self.hostname.unwrap_or(&address), "paasmaker-health")
-            .uri(self.path)
-            .body(Empty::<bytes::Bytes>::new())?;
+        let mut request = instance_request::builder(self.hostname.unwrap_or(&address), "paasmaker-health");
+        if let Some(login) = login {
+            request = request.header(&login.header, login.value.reveal());
+        }
+        let request = request.uri(self.path).body(Empty::<bytes::Bytes>::new())?;
 
         let exchange = async {
             let response = sender.send_request(request).await?;

@@ -40,6 +40,7 @@ releases() {
     pm release show site
     refused 'no release 99' release rehearse site 99
     pm release rehearsals site | has 'No rehearsals'
+    echo session=abc | pm release login site
     pm rollback site --yes
     pm release start site 1 --yes
     pm release stop site 1 --yes

@@ -1,14 +1,18 @@
-// Release 2 has dropped a column, and release 3 is harmless. The console shows both verdicts, and proves a recovery.
+// Release 2 has dropped a column. The console shows its verdict, rehearses harmless code, and proves a recovery.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { jobEnds, openTab } from "./application.mjs";
-import { accept, choose, follow, inspect, press, screensAbove, submit, tell } from "./browser.mjs";
+import { accept, agree, choose, follow, inspect, press, run, screensAbove, submit, tell } from "./browser.mjs";
 
-const [, , modules, pictures, base, invitation] = process.argv;
+const [, , modules, pictures, base, invitation, harmless] = process.argv;
 
 await tell(modules, pictures, async (open) => {
   const page = await open();
   await accept(page, `${base}/invitation#${invitation}`, "correct horse battery staple");
   await follow(page, "shop");
+  const timeline = page.locator(".timeline").first();
+  await timeline.locator("li.bad", { hasText: "Rehearsal of release 2" }).waitFor();
+  assert.equal(await timeline.getByText("Deployment of release 2").count(), 0);
   await openTab(page, "Deployments");
   await page.locator("li", { hasText: "Release 2" }).getByText("Rehearsal failed").first().waitFor();
 
@@ -23,12 +27,32 @@ await tell(modules, pictures, async (open) => {
   await inspect(page, modules, "-failed");
 
   await openTab(page, "Deployments");
+  await choose(page, "release 2", "Switch to this");
+  await page.locator("dialog").getByText(/has failed its rehearsal/).waitFor();
+  await page.keyboard.press("Escape");
+
+  await follow(page, "Deploy");
+  await page.getByText("Let rehearsals log in").click();
+  await inspect(page, modules, "-login");
+  await submit(page, { "Cookie or value": "session=0123456789" }, "Store the login");
+  await page.locator(".timeline").getByText(/stored the login for rehearsals/i).waitFor();
+
+  await follow(page, "Deploy");
+  const buffer = execFileSync("tar", ["czC", harmless, "."]);
+  await page.getByLabel("Archive").setInputFiles({ name: "shop.tar.gz", mimeType: "application/gzip", buffer });
+  await run(page, "Show the plan", /Code: /);
+  await press(page, "Rehearse on a copy");
+  await jobEnds(page, "done");
+  await page.getByRole("row", { name: /^\/orders\/ ?web, logged in/ }).waitFor();
+
+  await openTab(page, "Deployments");
   await choose(page, "release 3", "Rehearse on a copy");
   await jobEnds(page, "done");
   await verdict.getByRole("heading", { name: "Release 3 has passed its rehearsal" }).waitFor();
   await inspect(page, modules, "-passed");
   const rehearsal = page.url();
   await press(page, "Make release 3 current");
+  await agree(page);
   await page.waitForURL((url) => url.href !== rehearsal);
   await jobEnds(page, "done");
 
@@ -46,7 +70,18 @@ await tell(modules, pictures, async (open) => {
   await page.locator("dd", { hasText: "Every 7d" }).waitFor();
   await inspect(page, modules);
 
+  const shop = page.url().replace(/\/recovery$/, "");
   await page.goto(`${base}/admin/recovery`);
   await page.getByRole("row", { name: /^shop.*Proven.*Recovered in .* UTC.*every 7d.*all of kept/ }).waitFor();
   await inspect(page, modules);
+
+  // Nothing of a stopped application's new release has been started or checked.
+  await page.goto(shop);
+  await choose(page, "shop", "Stop");
+  await agree(page);
+  await jobEnds(page, "done");
+  await follow(page, "Deploy");
+  await press(page, "Build again");
+  await jobEnds(page, "done");
+  assert.equal(await page.locator(".steps li.good", { hasText: /Check|Visit/ }).count(), 0);
 });

@@ -21,11 +21,10 @@ async fn console_shows_verdicts_ships_a_rehearsed_release_and_reports_the_recove
     let rehearse = ["deploy", "--rehearse", "--format", "json", project.write(Release::DroppedColumn)?];
     let failed: Rehearsal = dev.pm(&rehearse).await?.failure()?.json()?;
     assert_eq!(failed.release.map(|number| number.0), Some(2), "the story names the releases");
-    let rehearse = ["deploy", "--rehearse", project.write(Release::Harmless)?];
-    dev.pm(&rehearse).await?.success()?;
+    let harmless = project.write(Release::Harmless)?;
 
     let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
-    run_script("rehearsals", &dev, &[&base, &invite(&dev, "grace").await?]).await?;
+    run_script("rehearsals", &dev, &[&base, &invite(&dev, "grace").await?, harmless]).await?;
 
     assert!(dev.get(&DevProcess::host("shop"), "/orders/3/").await?.text().contains("note: None"));
     dev.mark_passed();

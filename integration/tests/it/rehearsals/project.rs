@@ -57,18 +57,27 @@ pub(crate) enum Release {
     DroppedColumn,
     OldRows,
     OutsideCall,
+    /// Drops a column, requires another, and deletes rows.
+    Careless,
+    /// The first of the two releases that drop a column safely.
+    UnusedColumn,
+    DroppedLater,
 }
 
 impl Release {
-    const fn folder(self) -> &'static str {
+    /// The folders in `releases` that are copied over the shop, in their order.
+    const fn folders(self) -> &'static [&'static str] {
         match self {
-            Self::First => "shop",
-            Self::Harmless => "releases/harmless",
-            Self::UniqueIndex => "releases/unique_index",
-            Self::RewrittenTable => "releases/rewritten_table",
-            Self::DroppedColumn => "releases/dropped_column",
-            Self::OldRows => "releases/old_rows",
-            Self::OutsideCall => "releases/outside_call",
+            Self::First => &[],
+            Self::Harmless => &["harmless"],
+            Self::UniqueIndex => &["unique_index"],
+            Self::RewrittenTable => &["rewritten_table"],
+            Self::DroppedColumn => &["dropped_column"],
+            Self::OldRows => &["old_rows"],
+            Self::OutsideCall => &["outside_call"],
+            Self::Careless => &["dropped_column", "careless"],
+            Self::UnusedColumn => &["unused_column"],
+            Self::DroppedLater => &["unused_column", "dropped_later"],
         }
     }
 }
@@ -78,11 +87,13 @@ pub(crate) struct Project {
     pub(crate) directory: PathBuf,
     pub(crate) engine: Engine,
     pub(crate) variables: BTreeMap<&'static str, String>,
+    /// True if the start command migrates, instead of a release command.
+    pub(crate) migrates_at_start: bool,
 }
 
 impl Project {
     pub(crate) const fn new(directory: PathBuf, engine: Engine) -> Self {
-        Self { directory, engine, variables: BTreeMap::new() }
+        Self { directory, engine, variables: BTreeMap::new(), migrates_at_start: false }
     }
 
     /// Replaces the code with that of a release, and returns the directory as an argument for `pm deploy`.
@@ -97,8 +108,9 @@ impl Project {
         }
 
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/rehearsals");
-        for folder in [Release::First.folder(), release.folder()] {
-            let content = sources.join(folder).join(".");
+        let changes = release.folders().iter().map(|folder| format!("releases/{folder}"));
+        for folder in ["shop".to_owned()].into_iter().chain(changes) {
+            let content = sources.join(&folder).join(".");
             ensure!(Command::new("cp").arg("-r").arg(content).arg(&self.directory).status()?.success(), "{folder}");
         }
         fs::write(self.directory.join("manifest.yml"), serde_json::to_string_pretty(&self.manifest())?)?;
@@ -110,6 +122,12 @@ impl Project {
         let python = python();
         let build = json!({ "commands": [format!("{python} -m compileall -q orders")] });
         let server = format!("{python} -m gunicorn wsgi --bind 0.0.0.0:%(port)d --threads 4");
+        let migrate = format!("{python} manage.py migrate");
+        let (server, release) = if self.migrates_at_start {
+            (format!("sh -c '{migrate} && exec {server}'"), Value::Null)
+        } else {
+            (server, json!({ "commands": [migrate] }))
+        };
         let launch = json!({ "launch_command": server });
 
         json!({
@@ -119,7 +137,7 @@ impl Project {
                 "env": self.variables,
                 "keep": ["data", "uploads"],
                 "prepare": { "commands": [{ "plugin": "paasmaker.prepare.shell", "parameters": build }] },
-                "release": { "commands": [format!("{python} manage.py migrate")] },
+                "release": release,
             },
             "instances": [{
                 "name": "web",

@@ -53,12 +53,20 @@ pub(super) fn phases(job: &Job) -> Html {
         name => name,
     };
 
+    // The start of a stopped application's release ends the moment it begins, because it has no instances to wait for.
+    let is_instant = |step: &Step| step.name == StepName::Start && step.ended.is_some() && step.started == step.ended;
+    let has_started_nothing = job.kind == JobKind::Deploy && job.steps.iter().any(is_instant);
+    let needs_instances = |step: &Step| matches!(step.name, StepName::Start | StepName::Healthy | StepName::Observe);
+
     html! {
         ol .steps { @for steps in job.steps.chunk_by(|a, b| name(a) == name(b)) {
             @let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);
             @let Status { tone, label } = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
                 // Steps after the one that failed are aborted too.
                 JobState::Aborted => Status::new(Tone::Off, "Skipped"),
+                JobState::Succeeded if has_started_nothing && steps.iter().any(needs_instances) => {
+                    Status::new(Tone::Off, "Skipped")
+                }
                 state => tone_of(state),
             };
             @let started = steps.first().and_then(|step| step.started);

@@ -25,7 +25,7 @@ use crate::managed_servers;
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
 use crate::records::backups::packs::PackedFiles;
-use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
+use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups, LastRestore};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::Move;
 use crate::replay::ReplayRule;
@@ -314,6 +314,9 @@ fn end_order(backups: &mut Backups, result: &RecordBackup, now: Timestamp, proto
     };
     if wanted.replaces_data() && ReplayRule::Protection.applies_in(protocol) {
         backups.replaced_at = Some(now);
+    }
+    if wanted.replaces_data() && protocol.supports(Feature::RehearsalEvidence) {
+        backups.last_restore = wanted.source().map(|source| LastRestore { at: now, data_time: source.data_time() });
     }
     if let Some(restored) = wanted.source().filter(|source| !source.is_stored()) {
         // This data is now live.

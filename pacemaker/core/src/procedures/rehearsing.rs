@@ -4,6 +4,7 @@
 //! Building ─► Planning ─► Creating ─► Restoring ─► Starting ─► VisitingBefore ─►
 //! [ Migrating ─► VisitingMigrated ─► Switching ─► VisitingNew ─► ]     not in a proof of recovery
 //! [ PlacingCommand ─► RunningCommand ─► ]                              only with a user's command
+//! [ RollingBack ─► ]                                                   only for a new release with data
 //! Concluding ─► Deleting
 //! ```
 //! Any failure leads to `Concluding`, so every rehearsal gets a verdict and deletes its copy.
@@ -14,6 +15,7 @@
 
 pub mod checks;
 mod copy;
+pub mod login;
 pub mod release;
 
 use common::api::rehearsals::{Rehearsal, Verdict};
@@ -28,6 +30,7 @@ use crate::jobs::run::StartRun;
 use crate::limits::REHEARSALS_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::rehearsals::rehearsal_with_copy;
+use crate::lookups::verdicts;
 use crate::procedures::{ABORTED_CODE, NewProcedure, REFUSED_CODE, begin_procedure, enter_step, within_procedure};
 use crate::records::applications::VersionTarget;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale, wait_until};
@@ -71,6 +74,10 @@ pub struct InterruptRehearsal {
 }
 
 impl LogCommand for Rehearse {
+    fn needs(&self) -> Option<Feature> {
+        self.order.needs()
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let subject = self.release.map_or_else(|| "its recovery".to_owned(), |number| format!("release {number}"));
         let text = format!("rehearsed {subject} on a copy of the data{}", describe_command(&self.order));
@@ -140,7 +147,9 @@ pub(crate) fn describe_command(order: &RehearsalOrder) -> String {
 
 impl LogCommand for ContinueRehearsal {
     fn needs(&self) -> Option<Feature> {
-        self.report.lacks_working_page().then_some(Feature::RequiredPasses)
+        let mut downgraded = self.report.clone();
+        downgraded.downgrade();
+        (downgraded != self.report).then_some(Feature::RehearsalEvidence)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -188,6 +197,7 @@ impl ContinueRehearsal {
             | RehearsalStage::Migrating
             | RehearsalStage::Switching
             | RehearsalStage::RunningCommand
+            | RehearsalStage::RollingBack
             | RehearsalStage::Deleting => false,
         }
     }
@@ -214,7 +224,7 @@ impl ContinueRehearsal {
             (RehearsalStage::Concluding, _, _) => RehearsalStage::Deleting,
             _ => {
                 enter_step(change, self.job, StepName::Observe);
-                if work.order.command.is_some() { RehearsalStage::PlacingCommand } else { RehearsalStage::Concluding }
+                if work.order.command.is_some() { RehearsalStage::PlacingCommand } else { end_trial(change, work)? }
             }
         };
         Ok(())
@@ -245,6 +255,20 @@ impl LogCommand for InterruptRehearsal {
 
         Ok(Outcome::Done)
     }
+}
+
+/// Begins the rollback in the copy, if the new release may have changed any data. Returns the next stage.
+///
+/// A process that is running may survive a migration that its start would not, for example because it checks the
+/// version of the schema there.
+fn end_trial(change: &mut Transition<'_>, work: &RunningRehearsal) -> Result<RehearsalStage, Rejection> {
+    let may_have_migrated = work.report.release.is_some() && !work.report.data.is_empty();
+    if !may_have_migrated || !change.state.supports(Feature::RehearsalEvidence) {
+        return Ok(RehearsalStage::Concluding);
+    }
+
+    copy::roll_back(change, work)?;
+    Ok(RehearsalStage::RollingBack)
 }
 
 fn conclude_early(work: &mut RunningRehearsal, failure: StageFailure) {
@@ -291,7 +315,8 @@ pub(super) fn advance_rehearsal(
             RehearsalStage::VisitingMigrated
         }
         RehearsalStage::Switching => RehearsalStage::VisitingNew,
-        RehearsalStage::RunningCommand => RehearsalStage::Concluding,
+        RehearsalStage::RunningCommand => end_trial(change, work)?,
+        RehearsalStage::RollingBack => RehearsalStage::Concluding,
         RehearsalStage::Deleting => return delete_and_end(change, work),
         RehearsalStage::Planning
         | RehearsalStage::VisitingBefore
@@ -315,17 +340,20 @@ fn delete_and_end(change: &mut Transition<'_>, work: &RunningRehearsal) -> Resul
     let message = report.problems.first().map(|problem| problem.message.clone()).unwrap_or_default();
     let failure = report.verdict.and_then(Verdict::failure_code);
 
+    let keeps_warnings = change.state.supports(Feature::RehearsalEvidence);
     if let Some(application) = change.application(work.original) {
-        keep_result(&mut application.rehearsals, report);
+        application.rehearsals.push(report);
+        let warnings = if keeps_warnings { verdicts::results_with_warnings(application) } else { Vec::new() };
+        drop_old_results(&mut application.rehearsals, &warnings);
     }
     Ok(Progress::Ended(failure.map(|code| JobFailure::new(StepName::Observe, code, message))))
 }
 
-/// Adds a result, and drops the oldest beyond the limit. The last proof of a recovery stays however old it is.
-fn keep_result(results: &mut Vec<Rehearsal>, result: Rehearsal) {
-    results.push(result);
-
+/// Drops the results beyond the limit. The last proof of a recovery and the results of these jobs stay.
+fn drop_old_results(results: &mut Vec<Rehearsal>, needed: &[JobId]) {
     let last_proof = results.iter().rfind(|result| result.recovery_time.is_some()).map(|result| result.job);
     let oldest_kept = results.iter().rev().take(REHEARSALS_KEPT).map(|result| result.job).min();
-    results.retain(|result| Some(result.job) >= oldest_kept || Some(result.job) == last_proof);
+    results.retain(|result| {
+        Some(result.job) >= oldest_kept || Some(result.job) == last_proof || needed.contains(&result.job)
+    });
 }

@@ -36,6 +36,7 @@ use crate::records::crons::CronRecord;
 use crate::records::definitions::{Definition, Previews};
 use crate::records::health::{InstallerCheck, PageCheck, ReleaseWatch, Symptom};
 use crate::records::protection::Protection;
+use crate::records::rehearsals::SealedLogin;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
@@ -225,6 +226,8 @@ pub struct Application {
     /// The results of its last rehearsals, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rehearsals: Vec<Rehearsal>,
+    /// The header with which its rehearsals log in.
+    pub rehearsal_login: Option<SealedLogin>,
     /// The application's last set of backups.
     pub last_set: Option<LastSet>,
     /// The values of `pm set` for the first version.
@@ -502,6 +505,7 @@ impl Application {
             is_air_gapped: false,
             copy_of: None,
             rehearsals: Vec::new(),
+            rehearsal_login: None,
             has_files: false,
             lost: BTreeMap::new(),
             settings: Settings::default(),
@@ -614,6 +618,11 @@ impl Version {
     /// The deployed version whose code this version has, which may be itself.
     pub fn original(&self) -> VersionNumber {
         self.repeats.unwrap_or(self.number)
+    }
+
+    /// True if another version has the same source and the same images.
+    pub fn has_same_code(&self, other: &Self) -> bool {
+        self.source == other.source && self.spec.image_sources() == other.spec.image_sources()
     }
 
     /// True for a new release that only replaces the processes.

@@ -58,6 +58,8 @@ pub struct Backups {
     pub is_protected: bool,
     /// The last time that a restore or an upgrade replaced the live data. No new point may use an earlier backup.
     pub replaced_at: Option<Timestamp>,
+    /// The last restore that replaced the live data.
+    pub last_restore: Option<LastRestore>,
     /// The last time that a user gave up the lost data. Earlier backups do not protect what was written since.
     pub emptied_at: Option<Timestamp>,
     /// True if the leader has found that the server lacks the database.
@@ -65,6 +67,15 @@ pub struct Backups {
     pub is_dropped: bool,
     /// The backup from before the last series of failed release commands. Further attempts do not displace it.
     pub before_failed_release: Option<u64>,
+}
+
+/// When the live data was replaced, and by data of which time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastRestore {
+    /// The time of the restore.
+    pub at: Timestamp,
+    /// The time of the restored data.
+    pub data_time: Timestamp,
 }
 
 impl Backups {

@@ -1,8 +1,9 @@
-//! The record of a running rehearsal: see `procedures::rehearsing`.
+//! The records of a running rehearsal, and of its login: see `procedures::rehearsing`.
 
 use common::api::rehearsals::Rehearsal;
 use common::id::{ApplicationId, ServiceName};
 use common::job::JobFailure;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,25 @@ pub struct RehearsalOrder {
     pub time_limit: Option<Span>,
     /// The duration from which a lock is a problem.
     pub lock_limit: Option<Span>,
+    /// The tables and columns that the migration changes on purpose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<String>,
+}
+
+impl RehearsalOrder {
+    /// The feature that a command with this order uses.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        (!self.accepted.is_empty()).then_some(Feature::RehearsalEvidence)
+    }
+}
+
+/// A [`RehearsalLogin`](common::api::rehearsals::RehearsalLogin) as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealedLogin {
+    /// The name of the header.
+    pub header: String,
+    /// The value of the header.
+    pub value: Sealed,
 }
 
 /// A one-off command, as in [`StartRun`](crate::command::StartRun).
@@ -66,7 +86,8 @@ pub enum StageFailure {
     Interrupted(String),
 }
 
-/// The stages of a rehearsal, in their order. A proof of recovery has none from `Migrating` to `VisitingNew`.
+/// The stages of a rehearsal, in their order. A proof of recovery has none from `Migrating` to `VisitingNew`, and
+/// no `RollingBack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RehearsalStage {
     /// The new release is built.
@@ -93,6 +114,8 @@ pub enum RehearsalStage {
     PlacingCommand,
     /// The user's command runs.
     RunningCommand,
+    /// The current release replaces the new release again, to show that it starts on the migrated data.
+    RollingBack,
     /// The leader gives the verdict.
     Concluding,
     /// The copy is deleted.

@@ -7,7 +7,8 @@
 //! If the previous version was also restarted, the cause is something else, such as a database that starts later than
 //! its applications after a power cut. `crashes` has these rules.
 //!
-//! A rollback that would bring back a secret or reopen access needs consent. It is held, and only announced.
+//! A rollback needs consent if it would bring back a secret, reopen access, or meet a migration that a rehearsal has
+//! warned of. It is held, and only announced.
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
@@ -16,6 +17,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::instances::progress::{Level, has_reached};
+use crate::lookups::verdicts;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::users::PLATFORM;
@@ -102,8 +104,9 @@ pub(crate) fn needs_consent(state: &State, target: VersionTarget) -> bool {
     let Some(current) = application.current_version() else { return false };
     let Some(earlier) = application.versions.get(&target.version) else { return false };
 
-    state.supports(Feature::KeptSecrets)
-        && (would_reopen(state, current, earlier) || secrets::would_revive(state, application, earlier))
+    let exposes = would_reopen(state, current, earlier) || secrets::would_revive(state, application, earlier);
+    let meets_migration = verdicts::harmful_migration(application, earlier).is_some();
+    (exposes && state.supports(Feature::KeptSecrets)) || (meets_migration && state.supports(Feature::RehearsalEvidence))
 }
 
 /// Gives a version the login and the addresses that the manifest of the crashing version requires.

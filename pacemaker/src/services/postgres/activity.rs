@@ -51,12 +51,12 @@ const BLOCKING_LOCKS_QUERY: &str = "SELECT relname::text, mode, virtualtransacti
 const TIME_LIMIT: &str = "SET statement_timeout = '700ms'";
 
 /// Creates the view of the statistics in the maintenance database, so that no dump of the application has it.
-const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL THEN \
+pub(super) const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL THEN \
      SET LOCAL synchronous_commit = local; \
      CREATE SCHEMA statistics; CREATE EXTENSION pg_stat_statements SCHEMA statistics; END IF; END $$";
 
 /// A query for whether the server records statistics. Asking for them in vain would add an error to its log.
-const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
+pub(super) const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
 
 /// A query for the five highest [`QueryCost`]s, without the platform's own queries. Imports and exports run as the
 /// application. Their queries call our temporary functions or read the system catalogs, so all such queries are left

@@ -140,6 +140,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("put", recovery::RECOVER.path, User(Developer)),
     ("get", rehearsals::LIST.path, User(Viewer)),
     ("post", rehearsals::START.path, User(Developer)),
+    ("put", rehearsals::SET_LOGIN.path, User(Developer)),
+    ("delete", rehearsals::REMOVE_LOGIN.path, User(Developer)),
     ("post", imports::BEGIN.path, User(Developer)),
     ("post", imports::FINISH.path, User(Developer)),
     ("delete", imports::ABANDON.path, User(Developer)),

@@ -18,9 +18,10 @@ use pacemaker_core::lookups::backups;
 use pacemaker_core::lookups::definitions::{self, definition_of};
 use pacemaker_core::lookups::deletions::{deleted_with_name, retains_bucket};
 use pacemaker_core::lookups::previews::preview_source;
+use pacemaker_core::lookups::rehearsals::running_rehearsal;
 use pacemaker_core::lookups::scopes::scope_names;
 use pacemaker_core::node_reports::NodeReports;
-use pacemaker_core::records::applications::{Application, VersionGoal};
+use pacemaker_core::records::applications::{Application, Version, VersionGoal};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::users::Scope;
 
@@ -28,7 +29,7 @@ use crate::definition::deleted::{advice_for_reused_name, reused_name};
 use crate::definition::release_effects::{self, ReleaseChange, unpromoted_release_note};
 use crate::definition::returning::{self, silenced_channels};
 use crate::definition::risks::{endangered_data, opened_access, orphaned_parts};
-use crate::definition::{definition, rollbacks};
+use crate::definition::{definition, rollbacks, verdicts};
 
 /// An application before a change.
 #[derive(Debug)]
@@ -221,14 +222,20 @@ impl Baseline {
             && let Some(next) = next
         {
             let change = ReleaseChange { state, application, current, next };
-            let starting = started.filter(|version| version.goal == VersionGoal::Running || switches);
+            // The build for a rehearsal starts nothing.
+            let is_rehearsed = |version: &Version| {
+                running_rehearsal(state, application.id).is_some_and(|work| work.report.release == Some(version.number))
+            };
+            let starting =
+                started.filter(|version| switches || (version.goal == VersionGoal::Running && !is_rehearsed(version)));
             let start = ReleaseChange { next: starting.unwrap_or(next), ..change };
             if self.returning.is_none() && !self.kind.has_chosen_values() {
                 effects.extend(rollbacks::revived_secrets(&start));
             }
             if self.returning.is_none_or(|command| command.keeps_data) {
-                effects.extend(rollbacks::migrated_data(&start));
+                effects.extend(verdicts::unsafe_rollback(&start).or_else(|| rollbacks::migrated_data(&start)));
             }
+            effects.extend(verdicts::failed_release(&start));
 
             effects.extend(start.undeployed_files());
             effects.extend(change.written_files(&self.running, reports));

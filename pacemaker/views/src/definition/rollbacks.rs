@@ -12,6 +12,7 @@ use pacemaker_core::{State, managed_servers};
 
 use crate::definition::release_effects::ReleaseChange;
 use crate::definition::risks::{revived_keys, revived_secret};
+use crate::definition::verdicts::describe_harm;
 
 pub(super) fn revived_secrets(change: &ReleaseChange<'_>) -> Vec<Effect> {
     let advice = if change.next.is_untried { "" } else { ": `pm rollback --code-only` keeps today's settings" };
@@ -22,13 +23,11 @@ pub(super) fn revived_secrets(change: &ReleaseChange<'_>) -> Vec<Effect> {
 /// The warning if the next release has code that last ran before a safe update, unless the data has been restored since.
 pub(super) fn migrated_data(change: &ReleaseChange<'_>) -> Option<Effect> {
     let ReleaseChange { state, application, current, next } = *change;
-    let has_same_code =
-        |version: &&Version| version.source == next.source && version.spec.image_sources() == next.spec.image_sources();
     let last_use = application
         .versions
         .values()
         .filter(|version| !version.is_untried)
-        .filter(has_same_code)
+        .filter(|version| version.has_same_code(next))
         .map(|version| version.number)
         .max()?;
     let (update, set) =
@@ -80,10 +79,14 @@ pub(crate) fn held_rollback<'a>(state: &State, application: &'a Application) -> 
     let current = application.current_version()?;
     let reason = current.held_rollback_reason.as_ref()?;
     let argument = state.application_argument(application.id);
-    let text = format!(
-        "{reason}. A rollback would bring back an earlier secret or open access, so it needs your consent: \
-         `pm rollback {argument}` shows the warning, and asks"
-    );
+    let previous = application.previous.and_then(|number| application.versions.get(&number));
+    let text = match previous.and_then(|previous| describe_harm(state, application, previous)) {
+        Some(harm) => format!("{reason}. A rollback needs your consent, because {harm}"),
+        None => format!(
+            "{reason}. A rollback would bring back an earlier secret or open access, so it needs your consent: \
+             `pm rollback {argument}` shows the warning, and asks"
+        ),
+    };
     Some((current, text))
 }
 

@@ -15,7 +15,8 @@ use pacemaker_core::command::{Rejection, RejectionCode};
 use pacemaker_core::lookups::confinement;
 use pacemaker_core::lookups::credentials::{self, all_credentials};
 use pacemaker_core::lookups::suitable_nodes::{check_isolation, suits};
-use pacemaker_core::records::applications::{Application, TypeRef, Version};
+use pacemaker_core::procedures::rehearsing::release::find_release;
+use pacemaker_core::records::applications::{Application, TypeRef, Version, VersionTarget};
 use pacemaker_core::{State, services};
 
 use crate::data::server_copies::CopyHost;
@@ -184,6 +185,35 @@ pub fn one_off_reader(
     assigned.startup.clear();
     assigned.runtime.leave_out_compilers(&assigned.startup);
     assigned.directory = None;
+    assigned.env.clear();
+    assigned.secrets.clear();
+    assigned.cron_key = None;
+    Ok((node, assigned))
+}
+
+/// An instance and a node for searching the package of a release. It has no services, files and variables.
+///
+/// # Errors
+/// If the release is gone or runs an image, or no node could run it.
+pub fn one_off_for_search(
+    state: &State,
+    target: VersionTarget,
+    id: InstanceId,
+) -> Result<(NodeId, AssignedInstance), Rejection> {
+    let application = state.find_application(target.application)?;
+    let mut version = find_release(application, target.version)?.clone();
+    if version.spec.images().next().is_some() {
+        return Err(RejectionCode::VersionState.with("the code of an image cannot be searched"));
+    }
+
+    version.spec.services.clear();
+    version.spec.keep.clear();
+    version.credentials = Some(BTreeMap::new());
+    let confinement = confinement::confinement(state, application, &version);
+
+    let release = ReleaseRef { application, version: &without_image(version), confinement };
+    let (node, mut assigned) = one_off_of(state, release, None, id, &[])?;
+    assigned.startup.clear();
     assigned.env.clear();
     assigned.secrets.clear();
     assigned.cron_key = None;

@@ -73,7 +73,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         proofs [SCHEDULE]
         recovery [RECOVER]
         registries [ADD REMOVE]
-        rehearsals [START]
+        rehearsals [START SET_LOGIN REMOVE_LOGIN]
         repositories [FETCH]
         routes [TABLE]
         rules [CREATE_TICKET]

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use common::api::conditions::PageResponse;
 use common::api::logs::LogLine;
-use common::api::rehearsals::{PageResult, RehearsedPage, is_path};
+use common::api::rehearsals::{PATH_MAX_BYTES, PageResult, RehearsedPage, is_path};
+use common::application::InstanceTypeSpec;
 use common::error_line::error_line;
 use common::id::{InstanceTypeName, VersionNumber};
-use common::time::Span;
+use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::health::pages::has_pages;
 use pacemaker_core::procedures::rehearsing::release::runs_in_copy;
@@ -27,6 +28,10 @@ const SIMILAR_PAGES_MAX: usize = 3;
 const ASSET_ENDINGS: [&str; 14] = [
     ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".webp", ".avif", ".svg", ".ico", ".woff", ".woff2",
 ];
+/// The segments of a path that logs a user out.
+const LOGOUT_WORDS: [&str; 3] = ["logout", "logoff", "signout"];
+/// The status of a request that lacks a right.
+const FORBIDDEN: u16 = 403;
 /// The longest error that is kept for a page.
 const ERROR_MAX_BYTES: usize = 300;
 
@@ -44,10 +49,9 @@ pub(super) fn choose_pages(
     state: &State,
     current: &Version,
     named: &[String],
-    requests: &[LogLine],
+    popular: &[RehearsedPage],
 ) -> Vec<RehearsedPage> {
-    let types: Vec<_> = current.types().filter(|spec| has_pages(spec) && runs_in_copy(current, spec)).collect();
-    let popular = popular_pages(requests, |name| types.iter().any(|spec| spec.name == *name));
+    let types: Vec<_> = public_types(current).collect();
 
     let page = |instance_type: &InstanceTypeName, path: &str| {
         let visited_host = popular.iter().find(|page| page.instance_type == *instance_type).map(|page| &page.host);
@@ -80,51 +84,87 @@ fn new_page(instance_type: &InstanceTypeName, path: &str, host: Option<String>) 
         instance_type: instance_type.clone(),
         host,
         works_in_production: false,
+        is_newer_than_data: false,
+        is_logged_in: false,
+        production: None,
         before: None,
         migrated: None,
         new: None,
     }
 }
 
+/// The types whose pages the copy serves.
+fn public_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
+    version.types().filter(|spec| has_pages(spec) && runs_in_copy(version, spec))
+}
+
 /// The pages that visitors have received most often with `GET`, from the types that the copy runs.
-fn popular_pages(requests: &[LogLine], is_run: impl Fn(&InstanceTypeName) -> bool) -> Vec<RehearsedPage> {
-    let mut visits: BTreeMap<(&InstanceTypeName, &str), (usize, &str)> = BTreeMap::new();
+pub(super) fn popular_pages(
+    current: &Version,
+    requests: &[LogLine],
+    data_time: Option<Timestamp>,
+) -> Vec<RehearsedPage> {
+    let is_run = |name: &InstanceTypeName| public_types(current).any(|spec| spec.name == *name);
+    most_visited(requests.iter().filter(|line| line.instance_type.as_ref().is_some_and(is_run)), data_time)
+}
+
+/// The requests for one page in the access log.
+struct Visits<'a> {
+    count: usize,
+    first: Timestamp,
+    host: &'a str,
+}
+
+fn most_visited<'a>(requests: impl Iterator<Item = &'a LogLine>, data_time: Option<Timestamp>) -> Vec<RehearsedPage> {
+    let mut visits: BTreeMap<(&InstanceTypeName, &str), Visits<'_>> = BTreeMap::new();
     for line in requests {
         let (Some(instance_type), Some(request)) = (&line.instance_type, &line.request) else {
             continue;
         };
 
         let was_served = request.method == "GET" && matches!(request.status, 200..=299 | 304);
-        if was_served && is_run(instance_type) && is_page(&request.path) {
-            let (count, _) = visits.entry((instance_type, request.path.as_str())).or_insert((0, request.host.as_str()));
-            *count = count.saturating_add(1);
+        if was_served && is_page(&request.path) {
+            let new_visits = Visits { count: 0, first: line.time, host: &request.host };
+            let page = visits.entry((instance_type, request.path.as_str())).or_insert(new_visits);
+            page.count = page.count.saturating_add(1);
+            page.first = page.first.min(line.time);
         }
     }
 
     let mut ranked: Vec<_> = visits.into_iter().collect();
-    ranked.sort_by_key(|(_, (count, _))| Reverse(*count));
+    ranked.sort_by_key(|(_, visits)| Reverse(visits.count));
 
     let mut similar: BTreeMap<String, usize> = BTreeMap::new();
     let mut pages = Vec::new();
-    for ((instance_type, path), (_, host)) in ranked {
+    for ((instance_type, path), visits) in ranked {
         let count = similar.entry(without_ids(path)).or_default();
         *count = count.saturating_add(1);
         if *count <= SIMILAR_PAGES_MAX && pages.len() < POPULAR_PAGES_MAX {
-            let host = (!host.is_empty()).then(|| host.to_owned());
-            pages.push(RehearsedPage { works_in_production: true, ..new_page(instance_type, path, host) });
+            let host = (!visits.host.is_empty()).then(|| visits.host.to_owned());
+            // The home page exists in data of any age.
+            let is_newer_than_data = path != "/" && data_time.is_some_and(|at| at < visits.first);
+            pages.push(RehearsedPage {
+                works_in_production: true,
+                is_newer_than_data,
+                ..new_page(instance_type, path, host)
+            });
         }
     }
     pages
 }
 
-/// False for the files of a package, and for a path that cannot be requested, for example because a secret is masked.
+/// False for the files of a package, for a page that would end the stored login, and for a path that cannot be
+/// requested, for example because a secret is masked.
 fn is_page(path: &str) -> bool {
     let lowercase = path.to_ascii_lowercase();
-    is_path(path) && !ASSET_ENDINGS.iter().any(|ending| lowercase.ends_with(ending))
+    let is_asset = ASSET_ENDINGS.iter().any(|ending| lowercase.ends_with(ending));
+    let logs_out =
+        lowercase.split(['/', '.']).any(|word| LOGOUT_WORDS.contains(&word.replace(['-', '_'], "").as_str()));
+    is_path(path) && !is_asset && !logs_out
 }
 
 /// The path without its segments that have digits.
-fn without_ids(path: &str) -> String {
+pub(super) fn without_ids(path: &str) -> String {
     let segments =
         path.split('/').map(|segment| if segment.contains(|c: char| c.is_ascii_digit()) { "*" } else { segment });
     segments.collect::<Vec<_>>().join("/")
@@ -140,9 +180,20 @@ pub fn source_of_page(
     let version = state.applications().get(&work.copy_id()?)?.versions.get(&release)?;
 
     // A release may have renamed its only public type.
-    let public_types = || version.types().filter(|spec| has_pages(spec) && runs_in_copy(version, spec));
-    let spec = public_types().find(|spec| spec.name == page.instance_type).or_else(|| public_types().next())?;
+    let same_type = public_types(version).find(|spec| spec.name == page.instance_type);
+    let spec = same_type.or_else(|| public_types(version).next())?;
     Some((source_in(state, version, &spec.name)?, spec.start_timeout))
+}
+
+/// The instance of production that serves a page; none if it is stopped, or has got another release.
+pub fn source_in_production(state: &State, work: &RunningRehearsal, page: &RehearsedPage) -> Option<PageSource> {
+    let current = state.applications().get(&work.original)?.current_version()?;
+    if current.number != work.report.current {
+        return None;
+    }
+
+    let source = source_in(state, current, &page.instance_type)?;
+    Some(PageSource { host: page.host.clone().unwrap_or(source.host), ..source })
 }
 
 /// The result of one request.
@@ -151,7 +202,21 @@ pub fn result_of(response: &PageResponse, time: Span) -> PageResult {
     let logged = if response.is_error() && !response.has_timed_out { error_line(&response.output_tail) } else { None };
     let error = logged.unwrap_or_else(|| response.description.clone());
 
-    PageResult { status: response.status, time, error: (!response.works()).then(|| truncate(&error, ERROR_MAX_BYTES)) }
+    PageResult {
+        status: response.status,
+        location: response.location.as_deref().map(|target| truncate(path_of_redirect(target), PATH_MAX_BYTES)),
+        time,
+        error: (!response.works()).then(|| truncate(&error, ERROR_MAX_BYTES)),
+    }
+}
+
+/// The path in a `Location` header. The copy has another hostname than production, and a query may contain a token.
+fn path_of_redirect(target: &str) -> &str {
+    let target = target.split(['?', '#']).next().unwrap_or_default();
+    match target.split_once("://") {
+        Some((_, address)) => address.find('/').map_or("/", |start| &address[start..]),
+        None => target,
+    }
 }
 
 /// The fastest result that works, or else the last result.
@@ -171,18 +236,20 @@ pub fn works(result: &PageResult) -> bool {
 }
 
 /// True if the page itself was sent. A redirect shows nothing: it may lead to a login, or to an installer.
-pub(super) fn has_content(result: &PageResult) -> bool {
+pub fn has_content(result: &PageResult) -> bool {
     matches!(result.status, Some(200..=299))
 }
 
 /// True for what routers count as an error.
-pub(super) fn is_error(result: &PageResult) -> bool {
+pub fn is_error(result: &PageResult) -> bool {
     result.status.is_none_or(|status| status >= 500)
 }
 
 /// True if a page has stopped working, or if a page that is new fails.
 pub(super) fn is_broken(before: &PageResult, after: &PageResult) -> bool {
-    let has_stopped_working = works(before) && !after.status.is_some_and(is_acceptable);
+    // A page behind a login may turn a visitor away in another way.
+    let is_still_closed = !has_content(before) && after.status == Some(FORBIDDEN);
+    let has_stopped_working = works(before) && !after.status.is_some_and(is_acceptable) && !is_still_closed;
     has_stopped_working || (is_error(after) && !is_error(before))
 }
 
@@ -215,11 +282,11 @@ mod tests {
     }
 
     fn popular_paths(requests: &[LogLine]) -> Vec<String> {
-        popular_pages(requests, |_| true).into_iter().map(|page| page.path).collect()
+        most_visited(requests.iter(), None).into_iter().map(|page| page.path).collect()
     }
 
     fn result(status: u16, milliseconds: u64) -> PageResult {
-        PageResult { status: Some(status), time: Span(milliseconds), error: None }
+        PageResult { status: Some(status), location: None, time: Span(milliseconds), error: None }
     }
 
     #[test]
@@ -231,6 +298,7 @@ mod tests {
             logged("POST", "/pay", 200),
             logged("GET", "/wp-login.php", 404),
             logged("GET", "/static/site.CSS", 200),
+            logged("GET", "/users/sign_out", 200),
             logged("GET", &format!("/hooks/{MASK}"), 200),
         ];
 
@@ -247,12 +315,30 @@ mod tests {
     }
 
     #[test]
+    fn page_that_was_first_served_after_the_backup_may_be_missing_from_it() {
+        let at = |time, path| LogLine { time: Timestamp(time), ..logged("GET", path, 200) };
+        let requests = [at(9, "/old"), at(1, "/old"), at(9, "/new"), at(9, "/")];
+
+        let pages = most_visited(requests.iter(), Some(Timestamp(5)));
+
+        let newer = pages.iter().filter(|page| page.is_newer_than_data).map(|page| page.path.as_str());
+        assert_eq!(Vec::from_iter(newer), ["/new"]);
+    }
+
+    #[test]
+    fn redirect_keeps_neither_its_hostname_nor_its_query() {
+        let targets = ["https://shop.example.com/login?next=/a", "/login?to=https://a/b", "https://shop.example.com"];
+
+        assert_eq!(targets.map(path_of_redirect), ["/login", "/login", "/"]);
+    }
+
+    #[test]
     fn page_is_broken_if_it_has_stopped_working_or_is_new_and_fails() {
         let is_broken_by = |before, after| is_broken(&result(before, 1), &result(after, 1));
 
         assert!(is_broken_by(200, 500) && is_broken_by(200, 404) && is_broken_by(404, 500));
         assert!(!is_broken_by(200, 302) && !is_broken_by(200, 401) && !is_broken_by(404, 404));
-        assert!(!is_broken_by(500, 500));
+        assert!(!is_broken_by(500, 500) && !is_broken_by(302, 403) && is_broken_by(200, 403));
     }
 
     #[test]

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use common::api::rehearsals::{
     LOCK_LIMIT_DEFAULT, PageResult, ProblemKind, Rehearsal, RehearsalProblem, RehearsedPage, Verdict,
 };
+use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::job::StepName;
-use common::protocol::Feature;
+use common::manifest::service::MONGODB;
 use common::text::shell_word;
 use common::time::Span;
 use pacemaker_core::State;
+use pacemaker_core::lookups::service_kinds::kind_of;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::procedures::rehearsing::release::{plugin_in_copy, runs_in_copy};
 use pacemaker_core::records::rehearsals::{RehearsalOrder, RehearsalStage, RunningRehearsal, StageFailure};
@@ -17,8 +19,12 @@ use pacemaker_core::text::tail;
 
 use crate::isolation::air_gaps;
 use crate::kept_paths::written::WrittenFilesRule;
-use crate::rehearsals::pages::{has_content, is_broken, is_error, is_much_slower, works};
+use crate::rehearsals::evidence::{
+    MissingEvidence, PageStanding, missing_in_current, missing_in_new, standing, untried_pages,
+};
+use crate::rehearsals::pages::{is_broken, is_error, is_much_slower, works};
 use crate::rehearsals::room::describe_disturbance;
+use crate::rehearsals::schema;
 
 /// The most refused connections that a result keeps. Users read only the first few.
 const REFUSED_MAX: usize = 20;
@@ -26,8 +32,6 @@ const REFUSED_MAX: usize = 20;
 const OUTPUT_MAX_BYTES: usize = 2_048;
 /// The most paths that a command in a problem names. The next proof names the others.
 const NAMED_PATHS_MAX: usize = 10;
-/// The most pages that a sentence names.
-const NAMED_PAGES_MAX: usize = 5;
 
 /// The complete results of a rehearsal that has tried all that it could.
 pub fn conclude(state: &State, reports: &NodeReports, work: &RunningRehearsal) -> Rehearsal {
@@ -37,7 +41,7 @@ pub fn conclude(state: &State, reports: &NodeReports, work: &RunningRehearsal) -
         report.refused.truncate(REFUSED_MAX);
     }
     if report.pages.iter().any(|page| page.before.is_some()) || work.failure.is_none() {
-        report.untried.extend(untried_pages(&report.pages));
+        report.untried.extend(untried_pages(&report.pages, &login_advice(state, work)));
         report.untried.extend(untried_parts(state, work));
     }
 
@@ -57,11 +61,21 @@ pub fn conclude(state: &State, reports: &NodeReports, work: &RunningRehearsal) -
         report.verdict = Some(Verdict::Failed);
         report.recovery_time = None;
     }
-
-    if !state.supports(Feature::RequiredPasses) {
-        report.downgrade_problems();
-    }
     report
+}
+
+/// The step that lets a rehearsal reach the pages behind a login.
+fn login_advice(state: &State, work: &RunningRehearsal) -> String {
+    let application = state.application_argument(work.original);
+    let has_login = state.applications().get(&work.original).is_some_and(|original| original.rehearsal_login.is_some());
+    if has_login {
+        format!(
+            "the stored login does not open them, for example because it has expired or is newer than the data. \
+             `pm release login {application}` replaces it"
+        )
+    } else {
+        format!("`pm release login {application}` stores a cookie for them")
+    }
 }
 
 /// The settings, uploads and records that production has written outside of its kept paths. The copy may serve pages
@@ -101,24 +115,26 @@ pub fn release_command_time(state: &State, work: &RunningRehearsal) -> Option<Sp
 fn judge(mut report: Rehearsal, failure: Option<&StageFailure>, order: &RehearsalOrder) -> Rehearsal {
     // An application without pages, such as a worker, can only show with a command that it works.
     let is_shown_by_command = report.pages.is_empty() && order.command.is_some() && failure.is_none();
-    let has_current_worked =
-        is_shown_by_command || report.pages.iter().filter_map(|page| page.before.as_ref()).any(has_content);
-    let has_new_worked =
-        is_shown_by_command || report.pages.iter().filter_map(|page| page.new.as_ref()).any(has_content);
+    let gap_in_current = missing_in_current(&report.pages).filter(|_| !is_shown_by_command);
+    let gap_in_new = missing_in_new(&report.pages).filter(|_| !is_shown_by_command);
 
     let recovery_problems = recovery_problems(&report);
-    if !recovery_problems.is_empty() || !has_current_worked {
+    if !recovery_problems.is_empty() || gap_in_current.is_some() {
         report.recovery_time = None;
     }
 
-    let (mut problems, has_worked) = if report.release.is_some() {
-        (release_problems(&report, order.lock_limit.unwrap_or(LOCK_LIMIT_DEFAULT)), has_new_worked)
+    let (mut problems, gap) = if report.release.is_some() {
+        (release_problems(&report, order.lock_limit.unwrap_or(LOCK_LIMIT_DEFAULT)), gap_in_new)
     } else {
-        (recovery_problems, has_current_worked)
+        (recovery_problems, gap_in_current)
     };
     problems.extend(failure.map(|failure| problem_of_failure(&report, failure)));
-    if problems.is_empty() && !has_worked {
-        problems.push(no_working_page(&report));
+    if problems.is_empty() && report.release.is_some() && report.migration.is_none() {
+        let message = "the schema was not compared before and after the migration: rehearse again".to_owned();
+        problems.push(RehearsalProblem { kind: ProblemKind::Interrupted, message, output: String::new() });
+    }
+    if problems.is_empty() {
+        problems.extend(gap.map(|gap| no_working_page(&report, gap)));
     }
 
     let says_nothing =
@@ -133,12 +149,27 @@ fn judge(mut report: Rehearsal, failure: Option<&StageFailure>, order: &Rehearsa
     Rehearsal { problems, ..report }
 }
 
-fn no_working_page(report: &Rehearsal) -> RehearsalProblem {
-    let message = if report.pages.is_empty() {
-        "the application has no page to request, so nothing shows that it works: name a check with `--command`"
-    } else {
-        "no page has worked in the copy: either it lacks something that production has, such as a file that is not \
-         kept, or `--path` must name a page that needs no login"
+fn no_working_page(report: &Rehearsal, gap: MissingEvidence) -> RehearsalProblem {
+    let message = match gap {
+        MissingEvidence::NoPage if report.pages.is_empty() => {
+            "the application has no page to request, so nothing shows that it works: name a check with `--command`"
+        }
+        MissingEvidence::NoPage => {
+            "no page has worked in the copy: store a login with `pm release login`, or name a page that needs none \
+             with `--path`"
+        }
+        MissingEvidence::UnlikeProduction => {
+            "at least half of the pages that work in production do not work in the copy's current release: the copy \
+             lacks something, such as a file that is not kept, or an outside service"
+        }
+        MissingEvidence::OldData => {
+            "most pages of production are missing in the copy, and may be newer than its data: make a backup with \
+             `pm service backup`, and try again"
+        }
+        MissingEvidence::TurnedAway => {
+            "at least half of the working pages redirect or refuse after the migration: check whether they lead to an \
+             upgrade, an installer or a login"
+        }
     };
     RehearsalProblem { kind: ProblemKind::NoWorkingPage, message: message.to_owned(), output: String::new() }
 }
@@ -154,12 +185,10 @@ fn recovery_problems(report: &Rehearsal) -> Vec<RehearsalProblem> {
     // Some pages may need a connection that was refused. That is no excuse if no page works.
     let has_working_page = report.pages.iter().filter_map(|page| page.before.as_ref()).any(works);
     let has_refusals = report.refused.iter().any(|refusal| refusal.version == report.current && !refusal.is_command);
-    if has_refusals && has_working_page {
-        return problems;
-    }
+    let excuses_errors = has_refusals && has_working_page;
 
-    for page in report.pages.iter().filter(|page| page.works_in_production) {
-        if let Some(result) = page.before.as_ref().filter(|result| is_error(result)) {
+    for page in report.pages.iter().filter(|page| standing(page) == PageStanding::Different) {
+        if let Some(result) = page.before.as_ref().filter(|result| !(excuses_errors && is_error(result))) {
             let situation = "on the restored data, although it works in production";
             problems.push(page_problem(ProblemKind::PageNotRecovered, page, result, situation));
         }
@@ -175,6 +204,8 @@ fn release_problems(report: &Rehearsal, lock_limit: Span) -> Vec<RehearsalProble
             format!("the release commands blocked {} of {} for {}", lock.blocks, lock.target, lock.duration.rounded());
         problems.push(RehearsalProblem { kind: ProblemKind::LongLock, message, output: String::new() });
     }
+
+    problems.extend(report.migration.iter().flat_map(|effects| schema::problems(effects, report.current)));
 
     let situation = format!(
         "in the current release {} after the migration, so neither the switch nor a rollback is safe",
@@ -204,7 +235,11 @@ fn release_problems(report: &Rehearsal, lock_limit: Span) -> Vec<RehearsalProble
 }
 
 fn page_problem(kind: ProblemKind, page: &RehearsedPage, result: &PageResult, situation: &str) -> RehearsalProblem {
-    let response = result.status.map_or_else(|| "no response".to_owned(), |status| format!("status {status}"));
+    let response = match (result.status, &result.location) {
+        (None, _) => "no response".to_owned(),
+        (Some(_), Some(target)) => format!("a redirect to `{target}`"),
+        (Some(status), None) => format!("status {status}"),
+    };
     let message = format!("`GET {}` gives {response} {situation}", page.path);
     RehearsalProblem { kind, message, output: result.error.clone().unwrap_or_default() }
 }
@@ -232,6 +267,10 @@ fn problem_of_failure(report: &Rehearsal, failure: &StageFailure) -> RehearsalPr
         }
         RehearsalStage::Switching => (ProblemKind::NewDoesNotStart, "the new release does not start"),
         RehearsalStage::RunningCommand => (ProblemKind::CommandFailed, "your command has failed"),
+        RehearsalStage::RollingBack => (
+            ProblemKind::BreaksCurrentRelease,
+            "the current release does not start after the migration, so a rollback is not safe",
+        ),
         RehearsalStage::Planning
         | RehearsalStage::Creating
         | RehearsalStage::VisitingBefore
@@ -245,26 +284,6 @@ fn problem_of_failure(report: &Rehearsal, failure: &StageFailure) -> RehearsalPr
 
     let message = format!("{summary}: {}", failure.message);
     RehearsalProblem { kind, message, output: tail(&failure.output_tail, OUTPUT_MAX_BYTES) }
-}
-
-/// The kinds of requests that were not sent, and the pages whose responses say nothing.
-fn untried_pages(pages: &[RehearsedPage]) -> Vec<String> {
-    if pages.is_empty() {
-        return vec!["pages, because no public instance type speaks HTTP/1.1".to_owned()];
-    }
-
-    let named = |is_wanted: fn(&PageResult) -> bool| {
-        let wanted = pages.iter().filter(|page| page.before.as_ref().is_some_and(is_wanted));
-        let paths: Vec<&str> = wanted.map(|page| page.path.as_str()).take(NAMED_PAGES_MAX).collect();
-        (!paths.is_empty()).then(|| paths.join(", "))
-    };
-    let turned_away = named(|result| matches!(result.status, Some(300..=403)));
-    let failing = named(is_error);
-
-    let mut untried = vec!["pages behind a login, queries, and other methods than GET".to_owned()];
-    untried.extend(turned_away.map(|paths| format!("the content of pages that redirect or refuse: {paths}")));
-    untried.extend(failing.map(|paths| format!("pages that already fail in the copy's current release: {paths}")));
-    untried
 }
 
 /// The workers, crons and services of production that the copy lacks.
@@ -284,13 +303,25 @@ fn untried_parts(state: &State, work: &RunningRehearsal) -> Vec<String> {
 
     let outside = version.spec.services.iter().filter(|service| plugin_in_copy(state, original, service).is_none());
     untried.extend(outside.map(|service| format!("the service `{}`, which is outside the cluster", service.name)));
+
+    if work.report.release.is_some() {
+        let is_mongodb =
+            |service: &&ServiceSpec| kind_of(state, original.id, service).is_some_and(|kind| kind.as_str() == MONGODB);
+        let documents = version.spec.services.iter().filter(is_mongodb);
+        untried.extend(documents.map(|service| format!("changes to the collections of `{}`", service.name)));
+
+        let has_volumes =
+            |spec: &&InstanceTypeSpec| spec.runtime.image().is_some_and(|image| !image.volumes.is_empty());
+        let servers = version.types().filter(|spec| !spec.is_public()).filter(has_volumes);
+        untried.extend(servers.map(|spec| format!("the schema of a database server in the image of `{}`", spec.name)));
+    }
     untried
 }
 
 #[cfg(test)]
 mod tests {
     use common::air_gap::{Refusal, RefusedDestination};
-    use common::api::rehearsals::RehearsedService;
+    use common::api::rehearsals::{MigrationEffects, RehearsedService};
     use common::id::VersionNumber;
     use common::job::JobFailure;
     use common::locks::{BlockedAccess, BlockingLock, LockTarget};
@@ -299,20 +330,7 @@ mod tests {
     use pacemaker_core::records::settings::Sealed;
 
     use super::*;
-
-    /// A page with its statuses before the migration, after it, and in the new release.
-    fn page(path: &str, [before, migrated, new]: [u16; 3]) -> RehearsedPage {
-        let result = |status| Some(PageResult { status: Some(status), time: Span(10), error: None });
-        RehearsedPage {
-            path: path.to_owned(),
-            instance_type: "web".parse().unwrap(),
-            host: None,
-            works_in_production: true,
-            before: result(before),
-            migrated: result(migrated),
-            new: result(new),
-        }
-    }
+    use crate::rehearsals::evidence::tests::{page, redirected};
 
     fn service(name: &str, at: Option<Timestamp>, is_cache: bool) -> RehearsedService {
         RehearsedService { service: name.parse().unwrap(), at, backup: None, is_cache }
@@ -329,7 +347,7 @@ mod tests {
     }
 
     fn harmless() -> Rehearsal {
-        Rehearsal { release: Some(VersionNumber(2)), ..proof() }
+        Rehearsal { release: Some(VersionNumber(2)), migration: Some(MigrationEffects::default()), ..proof() }
     }
 
     fn judged(report: Rehearsal, failure: Option<&StageFailure>) -> (Verdict, Vec<ProblemKind>) {
@@ -371,12 +389,11 @@ mod tests {
 
         assert_eq!(with_page([200, 500, 200]), (Verdict::Failed, vec![ProblemKind::BreaksCurrentRelease]));
         assert_eq!(with_page([200, 200, 500]), (Verdict::Failed, vec![ProblemKind::BrokenPage]));
-        assert_eq!(with_page([500, 500, 200]), (Verdict::Passed, vec![]));
     }
 
     #[test]
     fn release_without_a_working_page_is_inconclusive() {
-        for statuses in [[500; 3], [404; 3], [302; 3], [200, 200, 302]] {
+        for statuses in [[500; 3], [404; 3], [302; 3], [200, 200, 302], [500, 500, 200]] {
             let report = Rehearsal { pages: vec![page("/", statuses)], ..harmless() };
 
             assert_eq!(judged(report, None), (Verdict::Inconclusive, vec![ProblemKind::NoWorkingPage]));
@@ -384,12 +401,18 @@ mod tests {
     }
 
     #[test]
-    fn redirect_to_an_installer_proves_no_recovery() {
-        let redirected = Rehearsal { pages: vec![page("/", [302; 3])], ..proof() };
+    fn redirect_to_an_installer_fails_a_proof_even_if_the_installer_works() {
+        let with_target = |target| Rehearsal { pages: vec![page("/up", [200; 3]), redirected("/", target)], ..proof() };
 
-        let report = judge(redirected, None, &RehearsalOrder::default());
+        assert_eq!(judged(with_target("/install"), None), (Verdict::Failed, vec![ProblemKind::PageNotRecovered]));
+        assert_eq!(judged(with_target("/login/2"), None), (Verdict::Passed, vec![]));
+    }
 
-        assert_eq!((report.verdict, report.recovery_time), (Some(Verdict::Inconclusive), None));
+    #[test]
+    fn release_does_not_pass_without_a_comparison_of_the_schema() {
+        let report = Rehearsal { migration: None, ..harmless() };
+
+        assert_eq!(judged(report, None), (Verdict::Inconclusive, vec![ProblemKind::Interrupted]));
     }
 
     #[test]
@@ -430,7 +453,10 @@ mod tests {
     fn refused_connection_excuses_failing_pages_of_a_recovery_unless_all_fail() {
         let destination = RefusedDestination::Name("api.example.com".to_owned());
         let refused = vec![Refusal { destination, version: VersionNumber(1), is_command: false }];
-        let some_fail = Rehearsal { pages: vec![page("/", [200; 3]), page("/rates", [500; 3])], ..proof() };
+        let some_fail = Rehearsal {
+            pages: vec![page("/", [200; 3]), page("/terms", [200; 3]), page("/rates", [500; 3])],
+            ..proof()
+        };
         let all_fail = Rehearsal { pages: vec![page("/", [500; 3])], refused: refused.clone(), ..proof() };
 
         assert_eq!(judged(some_fail.clone(), None), (Verdict::Failed, vec![ProblemKind::PageNotRecovered]));

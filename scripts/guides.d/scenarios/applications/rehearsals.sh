@@ -44,6 +44,7 @@ pm service backup shop --all
 cp -r "$sources/releases/harmless/." .
 show 'pm deploy --rehearse'
 show 'pm release promote'
+curl --fail --output /dev/null https://web.shop.default.apps.example.com/orders/
 pm service backup shop --all
 
 check_out dropped_column
@@ -53,4 +54,8 @@ show 'pm deploy --rehearse' --fails
 cp -r "$sources/releases/harmless/." .
 check_out outside_call
 show 'pm deploy --rehearse' --fails
+show 'echo'
+
+pm release promote shop 3 --yes
+show 'pm rollback' --fails
 show 'pm release rehearsals'

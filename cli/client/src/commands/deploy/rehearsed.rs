@@ -37,7 +37,7 @@ impl Deployment {
         let release = rehearsed.version;
         let is_excused = rule == PromotionRule::AllowNoWorkingPage && rehearsal.lacks_working_page();
         if !is_excused {
-            check_verdict(name, rehearsal)?;
+            check_verdict(&connection, name, rehearsal)?;
         }
 
         let before = connection.application(name).await?;

@@ -23,6 +23,10 @@ pub(crate) struct RehearsalArguments {
     /// Fail the rehearsal if a migration blocks visitors this long, such as `500ms` or `10s` [default: 1s].
     #[arg(long, value_name = "TIME", value_parser = parse_lock_limit)]
     max_lock: Option<Span>,
+    /// A table or column that the migration removes, requires or empties on purpose, such as `orders.coupon`; repeat
+    /// it for more.
+    #[arg(long, value_name = "NAME")]
+    accept: Vec<String>,
 }
 
 /// A program and its arguments. clap would take a plain list for a flag with several values.
@@ -37,6 +41,7 @@ impl RehearsalArguments {
             command: self.command.clone().map(|words| words.0).unwrap_or_default(),
             time_limit: self.time_limit.map(|time| time.0),
             lock_limit: self.max_lock,
+            accepted: self.accept.clone(),
         }
     }
 }

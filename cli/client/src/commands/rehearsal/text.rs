@@ -1,14 +1,16 @@
 //! Describes the results of rehearsals for people.
 
 use common::air_gap::Refusal;
-use common::api::rehearsals::{PageResult, Rehearsal, RehearsalProblem, RehearsedPage, RehearsedService, Verdict};
+use common::api::rehearsals::{
+    MigrationEffects, PageResult, Rehearsal, RehearsalProblem, RehearsedPage, RehearsedService, Verdict,
+};
 use common::error_line::error_line;
 use common::id::ApplicationName;
 
 use crate::terminal::output::{ago, table};
 
 /// The most problems that are printed. A dropped column can break every page, and the table shows the rest.
-const PROBLEMS_MAX: usize = 6;
+const PROBLEMS_MAX: usize = 8;
 
 /// All results of a rehearsal, with the verdict last.
 pub(crate) fn describe(name: &ApplicationName, rehearsal: &Rehearsal) -> String {
@@ -67,6 +69,8 @@ fn describe_facts(rehearsal: &Rehearsal) -> String {
         );
         facts.push(("migration", format!("took {}; {lock}", time.rounded())));
     }
+    let effects = rehearsal.migration.iter().flat_map(MigrationEffects::describe);
+    facts.extend(effects.map(|text| ("schema", text)));
 
     facts.into_iter().map(|(label, text)| format!("{label:<10} {text}\n")).collect()
 }
@@ -87,15 +91,19 @@ fn describe_pages(rehearsal: &Rehearsal) -> String {
 
     let current = format!("RELEASE {}", rehearsal.current);
     let Some(release) = rehearsal.release else {
-        let rows = rehearsal.pages.iter().map(|page| vec![page.path.clone(), cell(page.before.as_ref())]);
+        let rows = rehearsal.pages.iter().map(|page| vec![label(page), cell(page.before.as_ref())]);
         return table(&["PAGE", current.as_str()], rows);
     };
 
     let row = |page: &RehearsedPage| {
-        vec![page.path.clone(), cell(page.before.as_ref()), cell(page.migrated.as_ref()), cell(page.new.as_ref())]
+        vec![label(page), cell(page.before.as_ref()), cell(page.migrated.as_ref()), cell(page.new.as_ref())]
     };
     let new = format!("RELEASE {release}");
     table(&["PAGE", current.as_str(), "AFTER MIGRATION", new.as_str()], rehearsal.pages.iter().map(row))
+}
+
+fn label(page: &RehearsedPage) -> String {
+    if page.is_logged_in { format!("{} (logged in)", page.path) } else { page.path.clone() }
 }
 
 fn cell(result: Option<&PageResult>) -> String {

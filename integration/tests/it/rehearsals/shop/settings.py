@@ -12,6 +12,7 @@ SECRET_KEY = "only for tests"
 ALLOWED_HOSTS = ["*"]
 ROOT_URLCONF = "orders.urls"
 INSTALLED_APPS = ["orders"]
+MIDDLEWARE = ["orders.login.require_session"]
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 DATABASES = {"default": dj_database_url.config(default=f"sqlite:///{BASE_DIR}/data/shop.sqlite3", conn_max_age=60)}
 MEDIA_ROOT = BASE_DIR / "uploads"

@@ -13,7 +13,7 @@ use common::time::Timestamp;
 use maud::{Html, html};
 
 use super::job::headline;
-use super::{ApplicationPage, alerts, moved_to, redirect_to_job};
+use super::{ApplicationPage, alerts, moved_to, redirect_to_job, rehearsal};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, empty_state, menu, reviewed_action};
@@ -228,6 +228,7 @@ async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
                     }
                 }
             }
+            (rehearsal::login_form(&app))
         }
     }))
 }

@@ -5,7 +5,7 @@ use std::io;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse as _, Response};
-use common::api::runs::RunRequest;
+use common::api::runs::{RunRequest, SANDBOX_PM};
 use common::api::services::{DOWNLOAD, EXPORT};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, database, exported_data};
@@ -15,9 +15,6 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::commands::{ByteStream, FrameStream, bytes_of, input_frames, output_of};
-
-/// The program inside an application that runs the clients of services.
-const SANDBOX_PM_PATH: &str = "/run/paasmaker/pm";
 
 pub(super) async fn download(
     visitor: Visitor,
@@ -98,7 +95,7 @@ async fn await_first_chunk(mut chunks: ByteStream) -> PageResult<ByteStream> {
 /// The request for a task of a service's client.
 pub(super) fn client_request(task: &str, service: &str) -> RunRequest {
     RunRequest {
-        command: [SANDBOX_PM_PATH, "service", "client", task, service].map(str::to_owned).to_vec(),
+        command: [SANDBOX_PM, "service", "client", task, service].map(str::to_owned).to_vec(),
         instance_type: None,
         release: None,
         instance: None,

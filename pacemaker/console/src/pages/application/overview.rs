@@ -84,7 +84,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         StatisticsQuery { application: Some(id), last: Some(spec.seconds), step: Some(spec.step_seconds), by: None };
     let by_instance =
         StatisticsQuery { last: Some(60), step: Some(60), by: Some(SeriesGrouping::Instance), ..statistics };
-    let filter = JobFilter::newest(id, EVENTS_SHOWN.into());
+    let filter = JobFilter { rehearsals: Some(true), ..JobFilter::newest(id, EVENTS_SHOWN.into()) };
     let (problems, jobs, statistics, instances) = tokio::join!(
         visitor.get(&OF_APPLICATION, id, &NoQuery {}),
         visitor.get(&jobs::LIST, (), &filter),

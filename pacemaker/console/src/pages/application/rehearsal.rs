@@ -1,4 +1,4 @@
-//! The results of a rehearsal on the page of its job, and the form that begins one.
+//! The results of a rehearsal on the page of its job, and the forms that begin one and store its login.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use axum::Router;
 use common::air_gap::Refusal;
 use common::api::NoQuery;
 use common::api::rehearsals::{
-    LIST, PageResult as PageResponse, Rehearsal, RehearsalOptions, RehearsalRequest, RehearsedPage, RehearsedService,
-    START, Verdict,
+    LIST, MigrationEffects, PageResult as PageResponse, REMOVE_LOGIN, Rehearsal, RehearsalLogin, RehearsalOptions,
+    RehearsalRequest, RehearsedPage, RehearsedService, SET_LOGIN, START, Verdict,
 };
 use common::id::{ApplicationId, JobId, VersionNumber};
 use common::time::Timestamp;
@@ -17,24 +17,72 @@ use serde::Deserialize;
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::table;
+use crate::fields::{action, field, fields_form, invalid, optional, table};
 use crate::labels::{Tone, state};
 use crate::output::{cause, tail};
-use crate::page::{EMPTY, FormResponse, form, sentence};
+use crate::page::review::always_reviewed;
+use crate::page::{EMPTY, FormResponse, form, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/apps/{application}/rehearsals", form(start))
+    Router::new()
+        .route("/apps/{application}/rehearsals", form(start))
+        .route("/apps/{application}/rehearsal-login", form(set_login))
+        .route("/apps/{application}/rehearsal-login/remove", form(remove_login))
 }
 
 #[derive(Deserialize)]
 struct StartForm {
     /// None for a proof of recovery.
     release: Option<VersionNumber>,
+    /// The tables and columns that the migration changes on purpose, one on each line.
+    #[serde(default)]
+    accepted: String,
 }
 
 async fn start(visitor: Visitor, id: ApplicationId, form: StartForm) -> PageResult<FormResponse> {
-    let request = RehearsalRequest { release: form.release, options: RehearsalOptions::default() };
+    let accepted = form.accepted.lines().map(str::to_owned).collect();
+    let request = RehearsalRequest {
+        release: form.release,
+        options: RehearsalOptions { accepted, ..RehearsalOptions::default() },
+    };
     redirect_to_job(&visitor.change(&START, id, &request).await?)
+}
+
+#[derive(Deserialize)]
+struct LoginForm {
+    /// The name of the header; empty for cookies.
+    header: String,
+    value: String,
+}
+
+/// The form that stores the login of rehearsals.
+pub(super) fn login_form(app: &ApplicationPage) -> Html {
+    let fields = [
+        field("Cookie or value", "value").input("password").required().placeholder("sessionid=VALUE"),
+        field("Header", "header").placeholder("Cookie").hint("Only for another header, such as Authorization."),
+    ];
+    html! {
+        details .folded {
+            summary { "Let rehearsals log in" }
+            p .hint { "Rehearsals send it only to their copy, which knows a session once a backup has it." }
+            (fields_form(&app.path("/rehearsal-login"), "Store the login", &fields))
+            (action(&app.path("/rehearsal-login/remove"), "Remove the login", "", &[]))
+        }
+    }
+}
+
+async fn set_login(visitor: Visitor, id: ApplicationId, form: LoginForm) -> PageResult<FormResponse> {
+    let login = match optional(&form.header) {
+        Some(header) => RehearsalLogin::from_header(&format!("{header}: {}", form.value)),
+        None => RehearsalLogin::from_cookie(&form.value),
+    };
+    visitor.change(&SET_LOGIN, id, &login.map_err(invalid)?).await?;
+    redirect(format!("/apps/{id}"))
+}
+
+async fn remove_login(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&REMOVE_LOGIN, id, &()).await?;
+    redirect(format!("/apps/{id}"))
 }
 
 /// The results of a job so far; none if they are no longer kept.
@@ -78,11 +126,27 @@ fn verdict(app: &ApplicationPage, rehearsal: &Rehearsal) -> Html {
             p { "It ran on a copy of the data, so production is unchanged." }
             @if let Some(release) = release_to_deploy(app, rehearsal) {
                 form .actions method="post" action=(app.path(&format!("/versions/{release}/promote"))) {
+                    (always_reviewed(&format!("Switch to release {release} and its settings?")))
                     button .main { "Make release " (release) " current" }
                 }
             }
+            (accept_form(app, rehearsal))
         }
     }
+}
+
+/// The button that rehearses again, if only changes of the schema have failed the release.
+fn accept_form(app: &ApplicationPage, rehearsal: &Rehearsal) -> Html {
+    let names = rehearsal.names_to_accept();
+    let Some(release) = rehearsal.release else {
+        return EMPTY;
+    };
+    if names.is_empty() || !app.may_change() || app.view.current != Some(rehearsal.current) {
+        return EMPTY;
+    }
+
+    let values = [("release", &*release.to_string()), ("accepted", &names.join("\n"))];
+    action(&app.path("/rehearsals"), "Accept these changes, and rehearse again", "", &values)
 }
 
 /// The release that has passed, unless another has become current since: the verdict says nothing about that pair.
@@ -107,6 +171,8 @@ fn facts(rehearsal: &Rehearsal) -> Html {
                     dt { "Longest lock" }
                     dd { (sentence(&format!("{duration} on {}, blocking {}", lock.target, lock.blocks))) }
                 }
+                @let effects = rehearsal.migration.as_ref().map(MigrationEffects::describe).unwrap_or_default();
+                @if !effects.is_empty() { dt { "Schema" } dd { @for text in &effects { div { (sentence(text)) } } } }
             }
         }
     } }
@@ -137,7 +203,7 @@ fn pages(rehearsal: &Rehearsal) -> Html {
 
     let row = |page: &RehearsedPage| {
         html! {
-            th scope="row" { (page.path) small { (page.instance_type) } }
+            th scope="row" { (page.path) small { (page.instance_type) @if page.is_logged_in { ", logged in" } } }
             td { (response(page.before.as_ref())) }
             @if new.is_some() {
                 td { (response(page.migrated.as_ref())) }

@@ -116,7 +116,7 @@ impl Submission {
             return Ok(None);
         }
 
-        let filter = JobFilter { application: Some(view.id), ..JobFilter::default() };
+        let filter = JobFilter { application: Some(view.id), rehearsals: Some(true), ..JobFilter::default() };
         let jobs = visitor.get(&jobs::LIST, (), &filter).await?;
         let job = jobs.iter().find(|job| job.version == release.id && job.created == release.created);
         Ok(job.map(|job| job.id))
@@ -169,6 +169,11 @@ impl Submission {
         !self.values.has("update") && self.source != Source::Catalog
     }
 
+    /// True for new code of a running application that `pm deploy --rehearse` accepts.
+    fn can_rehearse(&self) -> bool {
+        self.values.has("update") && matches!(self.source, Source::Archive | Source::Compose)
+    }
+
     fn show_plan(&self, story: &JobStory, notice: &Html) -> Html {
         let has_changes = self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
         html! {
@@ -179,6 +184,7 @@ impl Submission {
                 @if has_changes { (effects(&story.comparison)) }
                 div .actions {
                     (confirm_button(&story.comparison, "Deploy"))
+                    @if self.can_rehearse() { button name="rehearse" value="yes" { "Rehearse on a copy" } }
                     button name="plan" value="yes" { "Update the plan" }
                 }
             }
@@ -192,7 +198,8 @@ impl Submission {
         let mode = if values.has("plan") { "--dry-run" } else { "--yes" };
         // Only files can have a manifest with another name.
         let deploy_files = |files| {
-            self.step(&["deploy", mode])
+            let rehearsal = values.has("rehearse").then_some("--rehearse");
+            self.step(&Vec::from_iter(["deploy", mode].into_iter().chain(rehearsal)))
                 .option("as", name)
                 .option("public", values.get("public"))
                 .option("assume-command", &stored_command(values.get("command")))

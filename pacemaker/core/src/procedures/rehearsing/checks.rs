@@ -1,6 +1,6 @@
 //! Refuses the rehearsals that could not be isolated, or whose data the cluster does not have.
 
-use common::api::rehearsals::{PATH_MAX_BYTES, PATHS_MAX, TIME_LIMIT_MAX, is_path};
+use common::api::rehearsals::{CHANGES_MAX, PATH_MAX_BYTES, PATHS_MAX, TIME_LIMIT_MAX, is_path};
 use common::application::ServiceSpec;
 use common::manifest::service::{PARAMETERS, REDIS, database};
 use common::time::Span;
@@ -16,6 +16,8 @@ use crate::records::rehearsals::RehearsalOrder;
 use crate::records::settings::Value;
 use crate::state::State;
 
+/// The longest name that a user can accept. It has room for a schema, a table and a column.
+const NAME_MAX_BYTES: usize = 256;
 /// The variable by which frameworks find their database.
 const DATABASE_VARIABLE: &str = "DATABASE_URL";
 /// The beginnings of the URLs of database servers.
@@ -51,6 +53,10 @@ pub(crate) fn check_request(state: &State, application: &Application, order: &Re
             "`{path:.100}` is not a path: it must begin with `/`, and have at most {PATH_MAX_BYTES} ASCII characters \
              without spaces"
         )));
+    }
+    if order.accepted.len() > CHANGES_MAX || order.accepted.iter().any(|name| name.len() > NAME_MAX_BYTES) {
+        let reason = format!("a rehearsal can accept at most {CHANGES_MAX} names of {NAME_MAX_BYTES} bytes");
+        return Err(RejectionCode::LimitExceeded.with(reason));
     }
     if order.time_limit.is_some_and(|limit| limit == Span(0) || limit > TIME_LIMIT_MAX) {
         return Err(invalid(format!("the time limit of a rehearsal must be above 0, and at most {TIME_LIMIT_MAX}")));

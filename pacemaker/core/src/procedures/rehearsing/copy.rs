@@ -31,7 +31,7 @@ use crate::records::rehearsals::RunningRehearsal;
 use crate::records::services::ServiceReference;
 use crate::releases::add::add_version;
 use crate::releases::deploy::Deploy;
-use crate::releases::versions::PromoteVersion;
+use crate::releases::versions::{PromoteVersion, Rollback};
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::quota::{VersionPlacement, check_quota};
@@ -228,6 +228,14 @@ pub(super) fn switch(
     let id = find_copy(change.state, work)?.id;
     PromoteVersion(VersionTarget::new(id, release)).apply(change)?;
     settle(change, id);
+    Ok(())
+}
+
+/// Makes the release of production current in the copy again.
+pub(super) fn roll_back(change: &mut Transition<'_>, work: &RunningRehearsal) -> Result<(), Rejection> {
+    let application = find_copy(change.state, work)?.id;
+    Rollback { application }.apply(change)?;
+    settle(change, application);
     Ok(())
 }
 

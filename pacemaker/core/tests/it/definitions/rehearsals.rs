@@ -1,5 +1,6 @@
 //! Rehearsals on a modelled cluster: their verdicts, what their copy may do, and that no fault leaves a copy behind.
 
+mod consent;
 mod live_data;
 mod proofs;
 
@@ -30,7 +31,7 @@ use crate::stories::job_of;
 use crate::world::{Behaviour, World};
 
 /// The stages at which the tests can stop a rehearsal of a release.
-const STAGES: [RehearsalStage; 10] = [
+const STAGES: [RehearsalStage; 11] = [
     RehearsalStage::Planning,
     RehearsalStage::Creating,
     RehearsalStage::Restoring,
@@ -40,6 +41,7 @@ const STAGES: [RehearsalStage; 10] = [
     RehearsalStage::VisitingMigrated,
     RehearsalStage::Switching,
     RehearsalStage::VisitingNew,
+    RehearsalStage::RollingBack,
     RehearsalStage::Concluding,
 ];
 
@@ -126,6 +128,9 @@ fn visit(world: &World, work: &RunningRehearsal) -> Option<Rehearsal> {
     let mut report = work.report.clone();
     let release = if work.stage == RehearsalStage::VisitingNew { report.release? } else { report.current };
     report.recovery_time.get_or_insert(world.now.since(work.copy?.1));
+    if work.stage == RehearsalStage::VisitingNew {
+        report.migration.get_or_insert_default();
+    }
 
     for page in &mut report.pages {
         pages::source_of_page(&world.state, work, release, page)?;
@@ -134,7 +139,7 @@ fn visit(world: &World, work: &RunningRehearsal) -> Option<Rehearsal> {
             RehearsalStage::VisitingMigrated => &mut page.migrated,
             _ => &mut page.new,
         };
-        *result = Some(PageResult { status: Some(200), time: Span(5), error: None });
+        *result = Some(PageResult { status: Some(200), location: None, time: Span(5), error: None });
     }
     Some(report)
 }

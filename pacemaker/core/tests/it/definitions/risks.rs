@@ -78,7 +78,7 @@ fn only_removing_the_last_login_opens_access() {
     assert_eq!(risks(&last), [(Risk::OpensAccess, Part::Access, "web")]);
 }
 
-fn crash_repeatedly(world: &mut World) {
+pub(super) fn crash_repeatedly(world: &mut World) {
     let (instance, _) = processes(world, DEFAULT, "web").pop_first().unwrap();
     let heart = world.hearts.values_mut().next().unwrap();
     heart.crash(instance, world.now, 60_000);

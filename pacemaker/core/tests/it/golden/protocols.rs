@@ -128,7 +128,7 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 13] = [
+    const NEW_COMMANDS: [&str; 14] = [
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",
@@ -138,6 +138,7 @@ mod gate {
         "RestartServer",
         "RollbackTo",
         "SealStoredSecrets",
+        "SetRehearsalLogin",
         "StartBaseline",
         "StepExchange",
         "StepReleaseBackup",

@@ -106,6 +106,7 @@ const fn describe_cause(kind: ProblemKind) -> Option<&'static str> {
         | ProblemKind::LongLock
         | ProblemKind::BreaksCurrentRelease
         | ProblemKind::NewDoesNotStart
+        | ProblemKind::LostRows
         | ProblemKind::BrokenPage
         | ProblemKind::SlowerPage
         | ProblemKind::CommandFailed

@@ -1,0 +1,83 @@
+//! Reads the schemas of an application's SQL databases, and the statements that a managed PostgreSQL has recorded.
+
+use std::io;
+
+use common::api::rehearsals::BrokenStatement;
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::{MYSQL, POSTGRES};
+use common::schema::{SchemaDepth, Schemas};
+use common::time::Span;
+use pacemaker_core::records::applications::VersionTarget;
+use pacemaker_core::text::truncate_message;
+use pacemaker_views::rehearsals::statements::RunningCode;
+
+use super::postgres::statements;
+use super::{abbreviate, databases_of, provider, request_by_name, with_timeout};
+use crate::context::ClusterContext;
+
+/// A statement that production has run, with parameters in the place of its values.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordedStatement {
+    pub(super) text: String,
+    pub(super) calls: u64,
+    /// The time in which the calls were counted.
+    pub(super) period: Span,
+}
+
+impl RecordedStatement {
+    /// The result for this statement, if the server refuses it with this error.
+    pub(crate) fn broken_by(&self, error: &str) -> BrokenStatement {
+        BrokenStatement {
+            statement: abbreviate(&self.text),
+            calls: self.calls,
+            period: self.period,
+            error: truncate_message(error),
+        }
+    }
+}
+
+/// The schemas of all PostgreSQL and MySQL databases of an application. Counting rows has no time limit.
+pub(crate) async fn read(
+    application: ApplicationId,
+    depth: SchemaDepth,
+    context: &ClusterContext,
+) -> io::Result<Schemas> {
+    let mut schemas = Schemas::new();
+    for service in context.read(|state| databases_of(state, application, &[POSTGRES, MYSQL])) {
+        let request = request_by_name(application, &service, context)?;
+        schemas.insert(service.to_string(), provider(&request)?.schema(request, depth).await?);
+    }
+    Ok(schemas)
+}
+
+/// Stores the present counts of a PostgreSQL's statements, unless it has a baseline for this code.
+pub(crate) async fn store_baseline(
+    application: ApplicationId,
+    service: &ServiceName,
+    code: RunningCode,
+    context: &ClusterContext,
+) -> io::Result<()> {
+    with_timeout(statements::store_baseline(&request_by_name(application, service, context)?, code)).await
+}
+
+/// The statements that a PostgreSQL has run since the code of a release became current.
+pub(crate) async fn recorded_statements(
+    release: VersionTarget,
+    service: &ServiceName,
+    context: &ClusterContext,
+) -> io::Result<Vec<RecordedStatement>> {
+    let code = context
+        .read(|state| Some(state.applications().get(&release.application)?.versions.get(&release.version)?.original()));
+    let code = code.ok_or_else(|| io::Error::other("their release was deleted"))?;
+    with_timeout(statements::since_baseline(&request_by_name(release.application, service, context)?, code)).await
+}
+
+/// Lets a PostgreSQL parse statements without executing them. Returns the error of each one that it refuses.
+pub(crate) async fn parse_statements(
+    application: ApplicationId,
+    service: &ServiceName,
+    recorded: &[RecordedStatement],
+    context: &ClusterContext,
+) -> io::Result<Vec<Option<String>>> {
+    statements::parse(&request_by_name(application, service, context)?, recorded).await
+}
