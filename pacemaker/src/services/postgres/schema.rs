@@ -6,7 +6,8 @@ use common::schema::{ColumnNeed, Schema, SchemaDepth};
 use tokio_postgres::{Client, Error};
 
 /// A query for each column of the application's tables and views: the table's name, its name for a statement if its
-/// rows can be counted, the column, and whether that is required. A partition counts as a part of its table.
+/// rows can be counted, the column, and whether that is required. A partition counts as a part of its table,
+/// and the schemas of imports are left out.
 const COLUMNS_QUERY: &str = r"SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname,
         CASE WHEN relkind IN ('r', 'p') AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
             AND NOT row_security_active(c.oid) THEN format('%I.%I', nspname, relname) END,
@@ -15,7 +16,7 @@ const COLUMNS_QUERY: &str = r"SELECT CASE nspname WHEN 'public' THEN '' ELSE nsp
         JOIN pg_catalog.pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
         JOIN pg_catalog.pg_type t ON t.oid = atttypid
     WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND NOT relispartition
-        AND nspname NOT LIKE 'pg\_%' AND nspname <> 'information_schema'";
+        AND nspname !~ '^(pg_.*|information_schema|pm_(staged|replaced)_[0-9]+|pm_overwritten)$'";
 
 pub(super) async fn read(client: &Client, depth: SchemaDepth) -> Result<Schema, Error> {
     let mut schema = Schema::new();
