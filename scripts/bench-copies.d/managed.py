@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import threading
 import time
 from collections.abc import Callable
@@ -16,7 +17,7 @@ from database import COUNT_NOTES, Database, DataSet, RecoveryPoint
 from measuring import MEGABYTE, BenchmarkError, Results, log, run
 from storage import ACCESS_KEY, BUCKET, SECRET_KEY, mount_xfs, serve_bucket
 
-MANAGED_ROWS = ["first", "archive", "further", "reflinks", "swap"]
+MANAGED_ROWS = ["first", "archive", "further", "rehearsal", "reflinks", "swap"]
 # This application opens a connection to its database for each request.
 APPLICATION = "notes"
 PROJECT = Path(__file__).resolve().parents[2] / "manifests" / APPLICATION
@@ -159,6 +160,21 @@ class ManagedServer:
             log("warning: there is no base: with a base and a copy, their file system must be at most 80 % full")
         self.make_copy(row, f"{label}, {'from a base' if self.has_base() else 'without a base'}")
 
+    def measure_rehearsal(self) -> None:
+        """Rehearses a release that only changes a comment. The project has no build."""
+        if not self.has_base():
+            self.make_copy("base for rehearsal", "the copy that builds the base")
+        self.delete_copy()
+        project = shutil.copytree(PROJECT, self.results.directory / "release")
+        with (project / "app.py").open("a") as code:
+            code.write("# A harmless change.\n")
+
+        source = "from a base" if self.has_base() else "without a base"
+        with self.results.measure("rehearsal", f"`pm deploy --rehearse`, {source}"):
+            rehearsal = json.loads(self.pm("deploy", "--rehearse", "--format", "json", str(project)))
+        figure = f"{rehearsal['release_command'] / 1000:.1f} s; it compared {rehearsal['migration']['tables']} tables"
+        self.results.add_figure("the release command of the rehearsal", figure)
+
     def use_reflinks(self, cleanup: ExitStack) -> None:
         """Restarts the cluster with an image for its copies, because a running sandbox may not see a new mount."""
         self.delete_copy()
@@ -216,6 +232,8 @@ def measure_managed(program: Path, rows: set[str], data: DataSet, results: Resul
         server.measure_first_copy(rows)
         if "further" in rows:
             server.measure_further_copy("further", "a further copy")
+        if "rehearsal" in rows:
+            server.measure_rehearsal()
         if "reflinks" in rows:
             server.use_reflinks(cleanup)
             server.measure_further_copy("reflinks", "a copy with reflinks")
