@@ -165,7 +165,8 @@ async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
     let fill = "CREATE TABLE customers WITH (autovacuum_enabled = off) AS \
         SELECT 'ada' AS name FROM generate_series(1, 100); \
         CREATE TABLE leads WITH (autovacuum_enabled = off) AS TABLE customers; ANALYZE customers, leads; \
-        UPDATE customers SET name = 'bob'; DELETE FROM leads;";
+        UPDATE customers SET name = 'bob'; DELETE FROM leads; \
+        CREATE SCHEMA pm_overwritten; CREATE TABLE pm_overwritten.rows AS SELECT 'ada' AS data;";
     pm_line(&dev, &format!("service shell shop db <<< {fill}")).await?;
 
     preview_with_data(&dev, &forge, "true").await?;
@@ -176,6 +177,10 @@ async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
         let output = pm_line(&dev, &format!("--workspace {workspace} service shell shop db <<< {query}")).await?;
         assert!(output.stdout.contains(expected), "{workspace}: {output:?}");
     }
+    // No command scrubs the rows that an import has kept.
+    let query = "SELECT format('<%s>', to_regnamespace('pm_overwritten'));";
+    let output = pm_line(&dev, &format!("--workspace shop-pr-7 service shell shop db <<< {query}")).await?;
+    assert!(output.stdout.contains("<>"), "{output:?}");
     dev.mark_passed();
     Ok(())
 }

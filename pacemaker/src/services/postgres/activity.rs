@@ -59,12 +59,13 @@ pub(super) const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics
 pub(super) const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
 
 /// A query for the five highest [`QueryCost`]s, without the platform's own queries. Imports and exports run as the
-/// application. Their queries call our temporary functions or read the system catalogs, so all such queries are left
-/// out.
+/// application. Their queries name our temporary functions or schemas, or read the system catalogs, so all such queries
+/// are left out.
 const COSTS_QUERY: &str = "SELECT query, calls, total FROM ( \
         SELECT left(min(query), 100000) AS query, sum(calls)::bigint AS calls, sum(total_exec_time)::bigint AS total \
         FROM statistics.pg_stat_statements JOIN pg_database d ON d.oid = dbid \
-        WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user AND strpos(query, 'pg_temp.pm_') = 0 \
+        WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user \
+            AND query !~ 'pg_temp[.]pm_|pm_(staged|replaced)_[0-9]' \
         GROUP BY queryid HAVING sum(total_exec_time) >= 10) AS costs \
     WHERE NOT EXISTS (SELECT FROM regexp_matches(query, '\\mpg_\\w+', 'g') AS word \
         JOIN pg_class ON relname = word[1] AND relnamespace = 'pg_catalog'::regnamespace) \
