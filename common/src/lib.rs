@@ -52,6 +52,7 @@ pub mod plan;
 pub mod protocol;
 pub mod public_url;
 pub mod recipe;
+mod rehearsal;
 mod release_tools;
 pub mod replication;
 pub mod repository;

@@ -3,6 +3,7 @@
 //! An ORM derives the names in the database from other names in the code, so several spellings count. A needless match
 //! costs the user an `--accept`, but a missed one lets a harmful release pass.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,9 +17,24 @@ use crate::error::ToolError;
 const PACKAGE_DIRECTORIES: [&str; 4] = ["node_modules", "site-packages", "dist-packages", "vendor"];
 /// The beginnings of the names of files and directories with migrations, which name everything that ever existed.
 const MIGRATION_NAMES: [&str; 3] = ["migration", "migrate", "alembic"];
-/// The endings of files that never query a database.
-const IGNORED_ENDINGS: [&str; 12] =
-    [".md", ".rst", ".txt", ".adoc", ".po", ".pot", ".css", ".scss", ".svg", ".map", ".min.js", ".lock"];
+/// The endings of files and directories that never query a database.
+const IGNORED_ENDINGS: [&str; 15] = [
+    ".md",
+    ".rst",
+    ".txt",
+    ".adoc",
+    ".po",
+    ".pot",
+    ".css",
+    ".scss",
+    ".svg",
+    ".map",
+    ".min.js",
+    ".lock",
+    "license",
+    ".dist-info",
+    ".egg-info",
+];
 /// A larger file is data, not code.
 const FILE_MAX_BYTES: u64 = 16 << 20;
 /// The longest path in a result, which every pacemaker stores.
@@ -46,16 +62,18 @@ struct NameSearch {
     name: SchemaName,
     /// The table's name without its schema.
     table: String,
-    exact_table: Regex,
-    /// The names that the table's model may have.
+    /// The table's name, also in the singular, and without a prefix that all tables have.
     model: Regex,
+    /// The names that the table's model or relation may have in a directory that is named like its prefix.
+    model_in_directory: Regex,
     column: Option<Regex>,
     best: Option<(MatchQuality, String)>,
 }
 
 fn search(root: &Path, names: Vec<SchemaName>) -> io::Result<Vec<(SchemaName, String)>> {
-    let mut searches =
-        names.into_iter().map(NameSearch::new).collect::<Result<Vec<_>, _>>().map_err(io::Error::other)?;
+    let shared_words = shared_prefix(&names);
+    let searches = names.into_iter().map(|name| NameSearch::new(name, shared_words));
+    let mut searches = searches.collect::<Result<Vec<_>, _>>().map_err(io::Error::other)?;
 
     for path in source_files(root)? {
         let content = fs::read(root.join(&path))?;
@@ -74,15 +92,15 @@ fn source_files(root: &Path) -> io::Result<Vec<PathBuf>> {
         for entry in fs::read_dir(root.join(&directory))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().to_lowercase();
-            if MIGRATION_NAMES.iter().any(|start| name.starts_with(start)) {
+            let is_migration = MIGRATION_NAMES.iter().any(|start| name.starts_with(start));
+            if is_migration || IGNORED_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
                 continue;
             }
 
             let metadata = entry.metadata()?;
-            let is_ignored = IGNORED_ENDINGS.iter().any(|ending| name.ends_with(ending));
             if metadata.is_dir() {
                 pending.push(directory.join(entry.file_name()));
-            } else if metadata.is_file() && metadata.len() <= FILE_MAX_BYTES && !is_ignored {
+            } else if metadata.is_file() && metadata.len() <= FILE_MAX_BYTES {
                 files.push(directory.join(entry.file_name()));
             }
         }
@@ -93,15 +111,16 @@ fn source_files(root: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl NameSearch {
-    fn new(name: SchemaName) -> Result<Self, regex::Error> {
-        let table = name.table.rsplit('.').next().unwrap_or_default().to_owned();
-        let column = name.column.as_deref().map(|column| pattern(&field_names(column))).transpose()?;
+    /// `shared_words` is the length of the prefix that all tables have.
+    fn new(name: SchemaName, shared_words: usize) -> Result<Self, regex::Error> {
+        let table = unqualified(&name).to_owned();
+        let words = words(&table);
         Ok(Self {
-            exact_table: pattern(&[words(&table)])?,
-            model: pattern(&model_names(&table))?,
+            model: pattern(&model_names(&words, [0, shared_words]))?,
+            model_in_directory: pattern(&model_names(&words, 0..words.len()))?,
+            column: name.column.as_deref().map(|column| pattern(&field_names(column))).transpose()?,
             name,
             table,
-            column,
             best: None,
         })
     }
@@ -110,30 +129,44 @@ impl NameSearch {
         let is_in_package = path.iter().any(|part| PACKAGE_DIRECTORIES.iter().any(|directory| part == *directory));
         let highest = if is_in_package { MatchQuality::InPackage } else { MatchQuality::Whole };
         let best = self.best.as_ref().map(|(quality, _)| *quality);
-        if best >= Some(highest) || (is_in_package && !self.belongs_to_package(path, content)) {
+        if best >= Some(highest) {
             return;
         }
 
-        let Some(found) = self.column.as_ref().unwrap_or(&self.model).find(content) else {
+        // Packages have every common word somewhere, so they count only for a table whose name has a prefix.
+        let model = if self.is_in_own_directory(path) { &self.model_in_directory } else { &self.model };
+        if is_in_package && !(self.table.contains('_') && model.is_match(content)) {
+            return;
+        }
+
+        let Some(found) = self.column.as_ref().unwrap_or(model).find(content) else {
             return;
         };
-        let quality = if self.model.is_match(content) { highest } else { highest.min(MatchQuality::OnlyColumn) };
+        let quality = if model.is_match(content) { highest } else { MatchQuality::OnlyColumn };
         if Some(quality) > best {
             let line = memchr::memchr_iter(b'\n', &content[..found.start()]).count() + 1;
             self.best = Some((quality, format!("{:.PATH_MAX_CHARS$}:{line}", path.to_string_lossy())));
         }
     }
 
-    /// True if a file of an installed package is about this table. Packages have every common word somewhere, so only a
-    /// name with a prefix counts: `auth_user` belongs to a file that has that name, or to `User` in a directory `auth`.
-    fn belongs_to_package(&self, path: &Path, content: &[u8]) -> bool {
-        let mut prefixes = self.table.match_indices('_').map(|(end, _)| &self.table[..end]).peekable();
-        if prefixes.peek().is_none() {
-            return false;
-        }
+    /// True if a directory is named like a prefix of the table, as `auth` is for the model `User` of `auth_user`.
+    fn is_in_own_directory(&self, path: &Path) -> bool {
+        let mut prefixes = self.table.match_indices('_').map(|(end, _)| &self.table[..end]);
+        prefixes.any(|prefix| path.iter().any(|part| part.eq_ignore_ascii_case(prefix)))
+    }
+}
 
-        let is_in_its_directory = prefixes.any(|prefix| path.iter().any(|part| part == prefix));
-        if is_in_its_directory { self.model.is_match(content) } else { self.exact_table.is_match(content) }
+/// The name of the table without its schema.
+fn unqualified(name: &SchemaName) -> &str {
+    name.table.rsplit('.').next().unwrap_or_default()
+}
+
+/// The number of words with which all tables begin, such as one for `wp_`. Code adds such a prefix at run time.
+fn shared_prefix(names: &[SchemaName]) -> usize {
+    let tables: BTreeSet<Vec<String>> = names.iter().map(|name| words(unqualified(name))).collect();
+    match (tables.first(), tables.last()) {
+        (Some(first), Some(last)) if first != last => first.iter().zip(last).take_while(|(a, b)| a == b).count(),
+        _ => 0,
     }
 }
 
@@ -159,20 +192,17 @@ fn field_names(column: &str) -> Vec<Vec<String>> {
     [words].into_iter().chain(relation).collect()
 }
 
-/// The names of the model or the relation behind a table: the table's name without any prefix, also in the singular.
-fn model_names(table: &str) -> Vec<Vec<String>> {
-    let words = words(table);
-    let Some((last, rest)) = words.split_last() else {
-        return Vec::new();
-    };
-
+/// The names of the model behind a table: its words from each of these starts on, also in the singular.
+fn model_names(words: &[String], starts: impl IntoIterator<Item = usize>) -> Vec<Vec<String>> {
     let endings = [("", ""), ("s", ""), ("es", ""), ("ies", "y"), ("people", "person"), ("children", "child")];
-    let forms =
-        endings.iter().filter_map(|(plural, singular)| Some(format!("{}{singular}", last.strip_suffix(plural)?)));
-    let forms = forms.filter(|form| !form.is_empty());
-    forms
-        .flat_map(|form| (0..=rest.len()).map(move |start| [&rest[start..], std::slice::from_ref(&form)].concat()))
-        .collect()
+
+    let mut names = Vec::new();
+    for (last, rest) in starts.into_iter().filter_map(|start| words.get(start..)?.split_last()) {
+        let forms =
+            endings.iter().filter_map(|(plural, singular)| Some(format!("{}{singular}", last.strip_suffix(plural)?)));
+        names.extend(forms.filter(|form| !form.is_empty()).map(|form| [rest, &[form]].concat()));
+    }
+    names
 }
 
 /// A pattern for any of these names as a whole identifier, in any case, and with or without separators.
@@ -212,7 +242,7 @@ mod tests {
             ("categories", "class Category extends Model"),
             ("kunden/größe in cm", "SELECT \"Größe in cm\""),
         ] {
-            assert_eq!(place(name, &[("app/code", &format!("\r\n{code}"))]), "app/code:2", "{name}");
+            assert_eq!(place(name, &[("orders/code", &format!("\r\n{code}"))]), "orders/code:2", "{name}");
         }
     }
 
@@ -228,6 +258,19 @@ mod tests {
         ];
 
         assert_eq!(place("orders_order/coupon", &files), "");
+    }
+
+    #[test]
+    fn last_word_of_a_table_is_not_its_name_unless_all_tables_have_the_prefix() {
+        let root = tempfile::tempdir().unwrap();
+        fs::write(root.path().join("code"), "for id in db.prefix + events").unwrap();
+        let found = |tables: [&str; 2]| {
+            let names = tables.map(|table| SchemaName { table: table.to_owned(), column: None });
+            Vec::from_iter(search(root.path(), names.to_vec()).unwrap().into_iter().map(|(name, _)| name.table))
+        };
+
+        assert!(found(["batch_events", "event_txn_id"]).is_empty());
+        assert_eq!(found(["wp_events", "wp_posts"]), ["wp_events"]);
     }
 
     #[test]

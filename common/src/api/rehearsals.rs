@@ -1,19 +1,16 @@
 //! Rehearsals: a release is tried on a copy of production's data. Without a new release, they prove a recovery.
 
-mod login;
-mod migration;
-
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::login::{LoginError, REMOVE_LOGIN, RehearsalLogin, SET_LOGIN};
-pub use self::migration::{BrokenStatement, MigrationEffects, SchemaChange, SchemaChangeKind};
 use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::air_gap::Refusal;
 use crate::id::{ApplicationId, InstanceTypeName, JobId, ServiceName, VersionNumber};
 use crate::locks::BlockingLock;
+pub use crate::rehearsal::login::{LoginError, RehearsalLogin};
+pub use crate::rehearsal::migration::{BrokenStatement, MigrationEffects, SchemaChange, SchemaChangeKind};
 use crate::rights::UserRole;
 use crate::schema::SchemaName;
 use crate::time::{Span, Timestamp};
@@ -33,6 +30,22 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<Rehearsal>>> = End
     "List an application's running rehearsal and its last results, newest first",
 )
 .linearizable();
+
+/// Store the login of an application's rehearsals.
+pub const SET_LOGIN: Endpoint<ApplicationId, NoQuery, Json<RehearsalLogin>, ()> = Endpoint::put(
+    "/v1/applications/{application}/rehearsal-login",
+    "store the login for rehearsals",
+    "Store the cookie or header that rehearsals send to their copy; no request reads it back",
+)
+.role(UserRole::Developer);
+
+/// Remove the login of an application's rehearsals.
+pub const REMOVE_LOGIN: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/applications/{application}/rehearsal-login",
+    "remove the login for rehearsals",
+    "Remove the cookie or header that rehearsals send to their copy",
+)
+.role(UserRole::Developer);
 
 /// The default time limit, which is enough to restore tens of gigabytes.
 pub const TIME_LIMIT_DEFAULT: Span = Span::seconds(3_600);

@@ -2,39 +2,16 @@
 
 use std::io;
 
-use common::api::rehearsals::BrokenStatement;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{MYSQL, POSTGRES};
 use common::schema::{SchemaDepth, Schemas};
-use common::time::Span;
 use pacemaker_core::records::applications::VersionTarget;
-use pacemaker_core::text::truncate_message;
 use pacemaker_views::rehearsals::statements::RunningCode;
 
 use super::postgres::statements;
-use super::{abbreviate, databases_of, provider, request_by_name, with_timeout};
+pub(crate) use super::postgres::statements::RecordedStatement;
+use super::{databases_of, provider, request_by_name, with_timeout};
 use crate::context::ClusterContext;
-
-/// A statement that production has run, with parameters in the place of its values.
-#[derive(Clone, Debug)]
-pub(crate) struct RecordedStatement {
-    pub(super) text: String,
-    pub(super) calls: u64,
-    /// The time in which the calls were counted.
-    pub(super) period: Span,
-}
-
-impl RecordedStatement {
-    /// The result for this statement, if the server refuses it with this error.
-    pub(crate) fn broken_by(&self, error: &str) -> BrokenStatement {
-        BrokenStatement {
-            statement: abbreviate(&self.text),
-            calls: self.calls,
-            period: self.period,
-            error: truncate_message(error),
-        }
-    }
-}
 
 /// The schemas of all PostgreSQL and MySQL databases of an application. Counting rows has no time limit.
 pub(crate) async fn read(

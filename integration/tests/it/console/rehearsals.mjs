@@ -84,4 +84,7 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Build again");
   await jobEnds(page, "done");
   assert.equal(await page.locator(".steps li.good", { hasText: /Check|Visit/ }).count(), 0);
+  await openTab(page, "Overview");
+  await press(page, "Start");
+  await jobEnds(page, "done");
 });

@@ -36,11 +36,13 @@ impl PrivateShop {
     }
 
     async fn use_and_back_up(&self) -> Result<()> {
+        // The cluster begins to count a release's statements a moment after its switch, so the backup comes first.
+        pm_line(&self.dev, "service backup shop --all").await?;
+
         for page in PAGES {
             ensure!(self.status_of(page)? == "200", "{page}");
         }
-        wait_for_access_log(async || self.dev.pm(&ACCESS_LOG).await).await?;
-        pm_line(&self.dev, "service backup shop --all").await.map(drop)
+        wait_for_access_log(async || self.dev.pm(&ACCESS_LOG).await).await
     }
 
     /// The status of a page for the user who is logged in.
@@ -160,7 +162,7 @@ async fn column_that_is_dropped_in_two_releases_passes_twice_with_a_stored_login
         let rehearsal = shop.rehearse(release).await?;
 
         assert_eq!(rehearsal.verdict, Some(Verdict::Passed), "{rehearsal:#?}");
-        assert!(rehearsal.migration.is_some_and(|effects| effects.statements >= 2));
+        assert!(rehearsal.migration.as_ref().is_some_and(|effects| effects.statements >= 2), "{rehearsal:#?}");
         assert!(rehearsal.pages.iter().all(|page| page.new.as_ref().is_some_and(|new| new.status == Some(200))));
 
         pm_line(dev, &format!("release promote shop {number}")).await?;

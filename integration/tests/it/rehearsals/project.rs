@@ -123,21 +123,16 @@ impl Project {
         let build = json!({ "commands": [format!("{python} -m compileall -q orders")] });
         let server = format!("{python} -m gunicorn wsgi --bind 0.0.0.0:%(port)d --threads 4");
         let migrate = format!("{python} manage.py migrate");
-        let (server, release) = if self.migrates_at_start {
-            (format!("sh -c '{migrate} && exec {server}'"), Value::Null)
-        } else {
-            (server, json!({ "commands": [migrate] }))
-        };
+        let server = if self.migrates_at_start { format!("sh -c '{migrate} && exec {server}'") } else { server };
         let launch = json!({ "launch_command": server });
 
-        json!({
+        let mut manifest = json!({
             "manifest": { "format": 1 },
             "application": {
                 "name": APP,
                 "env": self.variables,
                 "keep": ["data", "uploads"],
                 "prepare": { "commands": [{ "plugin": "paasmaker.prepare.shell", "parameters": build }] },
-                "release": release,
             },
             "instances": [{
                 "name": "web",
@@ -145,7 +140,11 @@ impl Project {
                 "health": { "path": "/up" },
             }],
             "services": self.engine.services(),
-        })
+        });
+        if !self.migrates_at_start {
+            manifest["application"]["release"] = json!({ "commands": [migrate] });
+        }
+        manifest
     }
 
     /// Deploys the first release to a development cluster, with a few orders and no backup.

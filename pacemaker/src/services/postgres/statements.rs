@@ -5,16 +5,18 @@
 
 use std::io;
 
+use common::api::rehearsals::BrokenStatement;
 use common::id::VersionNumber;
 use common::time::Span;
+use pacemaker_core::text::truncate_message;
 use pacemaker_views::rehearsals::statements::RunningCode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 
 use super::activity::{CREATE_VIEW, IS_RECORDING};
 use super::{ServiceRequest, connect, connect_as_application, io_error};
+use crate::services::abbreviate;
 use crate::services::account::Account;
-use crate::services::schemas::RecordedStatement;
 
 /// Creates the baseline, which has one row. No commit of this session waits for a standby.
 const CREATE_BASELINE: &str = "SET synchronous_commit = local; \
@@ -37,7 +39,7 @@ const BASELINE_QUERY: &str = "SELECT coalesce(bool_or(release <> $1 OR has_prede
 
 /// A query for the statements of the account `$1`, each with its calls since the baseline. A count below the baseline's
 /// has begun again, because the server has forgotten the statement in between. Backups and imports use the same
-/// account, and are recognized by the system catalogs, sequences and temporary functions that they read.
+/// account, and are recognized by the system catalogs, sequences and temporary objects that they read.
 const STATEMENTS_QUERY: &str = "WITH \
     old AS (SELECT key::bigint AS queryid, value::numeric AS calls FROM statistics.baseline, jsonb_each_text(calls)), \
     new AS (SELECT queryid, min(query) AS query, sum(calls) AS calls \
@@ -45,9 +47,31 @@ const STATEMENTS_QUERY: &str = "WITH \
         WHERE datname = $1 AND pg_get_userbyid(userid) = $1 GROUP BY queryid) \
     SELECT query, (new.calls - CASE WHEN old.calls <= new.calls THEN old.calls ELSE 0 END)::bigint \
     FROM new LEFT JOIN old USING (queryid) \
-    WHERE new.calls IS DISTINCT FROM old.calls AND query !~ 'pg_temp\\.pm_|pg_catalog\\.|^SELECT last_value, is_called ' \
+    WHERE new.calls IS DISTINCT FROM old.calls \
+        AND query !~ 'pg_temp[.]pm_|pm_(staged|replaced)_[0-9]|pg_catalog[.]|^SELECT last_value, is_called ' \
         AND NOT EXISTS (SELECT FROM regexp_matches(query, '\\mpg_\\w+', 'g') AS word \
             JOIN pg_class ON relname = word[1] AND relnamespace = 'pg_catalog'::regnamespace)";
+
+/// A statement that production has run, with parameters in the place of its values.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordedStatement {
+    text: String,
+    calls: u64,
+    /// The time in which the calls were counted.
+    period: Span,
+}
+
+impl RecordedStatement {
+    /// The result for this statement, if the server refuses it with this error.
+    pub(crate) fn broken_by(&self, error: &str) -> BrokenStatement {
+        BrokenStatement {
+            statement: abbreviate(&self.text),
+            calls: self.calls,
+            period: self.period,
+            error: truncate_message(error),
+        }
+    }
+}
 
 /// Connects to the maintenance database, and creates the view and the baseline. None if the server records nothing.
 async fn open(request: &ServiceRequest) -> io::Result<Option<Client>> {

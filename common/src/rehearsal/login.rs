@@ -3,27 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Endpoint, Json, NoQuery};
-use crate::id::ApplicationId;
-use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::text::is_alphanumeric_or;
-
-/// Store the login of an application's rehearsals.
-pub const SET_LOGIN: Endpoint<ApplicationId, NoQuery, Json<RehearsalLogin>, ()> = Endpoint::put(
-    "/v1/applications/{application}/rehearsal-login",
-    "store the login for rehearsals",
-    "Store the cookie or header that rehearsals send to their copy; no request reads it back",
-)
-.role(UserRole::Developer);
-
-/// Remove the login of an application's rehearsals.
-pub const REMOVE_LOGIN: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
-    "/v1/applications/{application}/rehearsal-login",
-    "remove the login for rehearsals",
-    "Remove the cookie or header that rehearsals send to their copy",
-)
-.role(UserRole::Developer);
 
 /// The longest header. Many web servers refuse longer ones.
 const LOGIN_MAX_BYTES: usize = 8 << 10;
