@@ -52,12 +52,12 @@ fn changes_of_table<'a>(
     changes
 }
 
-/// The rows before and after, if the table was emptied or has lost more than a few.
+/// The rows before and after, if the table has lost most of them, or more than a few.
 fn lost_rows(old: &TableSchema, new: &TableSchema) -> Option<[u64; 2]> {
     let before = old.rows?;
     let after = new.rows?;
-    let is_emptied = before > 0 && after == 0;
-    (is_emptied || before.saturating_sub(after) > LOST_ROWS_MAX).then_some([before, after])
+    let lost = before.saturating_sub(after);
+    (lost > after || lost > LOST_ROWS_MAX).then_some([before, after])
 }
 
 /// The names to search for in the source of the current release: what was removed, the tables of removed columns, and
@@ -205,6 +205,7 @@ mod tests {
     #[test]
     fn table_that_is_emptied_or_has_lost_more_than_a_few_rows_is_named() {
         assert_eq!(described(&orders("id", 1), &orders("id", 0)), ["the table `orders` had 1 row, and is now empty"]);
+        assert_eq!(described(&orders("id", 6), &orders("id", 1)), ["the table `orders` has lost 5 of its 6 rows"]);
         assert_eq!(
             described(&orders("id", 100), &orders("id", 89)),
             ["the table `orders` has lost 11 of its 100 rows"]
