@@ -48,7 +48,6 @@ use common::schema::{Schema, SchemaDepth};
 use common::secret::{Hidden, Secret};
 use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
-use pacemaker_core::State;
 use pacemaker_core::lookups::service_kinds::{self, Source};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
@@ -406,18 +405,6 @@ pub(crate) async fn end_session(
 ) -> io::Result<bool> {
     let request = request_by_name(application, service, context)?;
     tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.end_session(request, process)).await?
-}
-
-/// The services of an application that have one of these kinds.
-pub(crate) fn databases_of(state: &State, id: ApplicationId, kinds: &[&str]) -> Vec<ServiceName> {
-    let Some(application) = state.applications().get(&id) else {
-        return Vec::new();
-    };
-
-    let has_kind = |service: &&ServiceSpec| {
-        service_kinds::kind_of(state, id, service).is_some_and(|kind| kinds.contains(&kind.as_str()))
-    };
-    application.services.iter().filter(has_kind).map(|service| service.name.clone()).collect()
 }
 
 /// A query on one line. A long query loses its middle, because its tables and conditions follow its columns.

@@ -49,7 +49,7 @@ pub enum ClientTask {
     Export,
     /// Add the data from standard input.
     Import,
-    /// Print a line, and then import into a PostgreSQL. Rows that it overwrites are kept if they are newer than the line.
+    /// Print a line, and then import into a PostgreSQL. Overwritten rows are kept if they are newer than the line.
     ImportAfterBackup,
     /// Write all data, compressed.
     Backup,

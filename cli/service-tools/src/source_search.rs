@@ -40,7 +40,7 @@ const FILE_MAX_BYTES: u64 = 16 << 20;
 /// The longest path in a result, which every pacemaker stores.
 const PATH_MAX_CHARS: usize = 200;
 
-/// Reads the names from standard input, searches the working directory, and prints each name that it has with its place.
+/// Reads the names from standard input, searches the working directory, and prints the place of each name.
 pub(crate) fn run() -> Result<(), ToolError> {
     let search = || -> io::Result<()> {
         let names: Vec<SchemaName> = serde_json::from_reader(io::stdin().lock())?;

@@ -1,7 +1,7 @@
 //! Reads the databases of a rehearsal's copy before and after the migration, and tries production's statements there.
 //!
-//! The leader connects to PostgreSQL and MySQL. It never reads an application's files, so `pm` reads SQLite and searches
-//! the source in a sandbox.
+//! The leader connects to PostgreSQL and MySQL. It never reads an application's files, so `pm` reads SQLite and
+//! searches the source in a sandbox.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,6 +13,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
 use common::schema::{SchemaDepth, SchemaName, Schemas, have_same_columns};
 use futures_util::stream;
+use pacemaker_core::lookups::service_kinds::services_of_kinds;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::rehearsals::RunningRehearsal;
 use pacemaker_core::text::truncate_message;
@@ -22,7 +23,6 @@ use serde::de::DeserializeOwned;
 
 use crate::http::Api;
 use crate::nodes::task::{ClientRequest, RunningTask};
-use crate::services::databases_of;
 use crate::services::schemas::{self, RecordedStatement};
 
 /// The most output of a task that is read: the schemas of about fifty thousand tables.
@@ -52,7 +52,7 @@ impl Inspection {
         result.inspect_err(|error| report.untried.push(describe_failure(error))).ok()
     }
 
-    /// The effects of everything that has happened to the copy since; none if its columns are as at the last comparison.
+    /// The effects of all that has happened to the copy since; none if its columns are as at the last comparison.
     async fn new_effects(&self, api: &Api, work: &RunningRehearsal) -> io::Result<Option<(MigrationEffects, Schemas)>> {
         if let Some(compared) = &self.compared
             && have_same_columns(compared, &read_schemas(api, self.copy, SchemaDepth::Columns).await?)
@@ -151,7 +151,7 @@ async fn accepted_statements(
     untried: &mut Vec<String>,
 ) -> io::Result<BTreeMap<ServiceName, Vec<RecordedStatement>>> {
     let mut accepted = BTreeMap::new();
-    for service in api.replica.read(|state| databases_of(state, copy, &[POSTGRES])) {
+    for service in api.replica.read(|state| services_of_kinds(state, copy, &[POSTGRES])) {
         let release = VersionTarget::new(work.original, work.report.current);
         let recorded = match schemas::recorded_statements(release, &service, &api.context).await {
             Ok(recorded) => recorded,

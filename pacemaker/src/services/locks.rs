@@ -11,10 +11,11 @@ use common::manifest::service::{MYSQL, POSTGRES};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::BoxStream;
+use pacemaker_core::lookups::service_kinds::services_of_kinds;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{ServiceRequest, databases_of, provider, request_by_name, with_timeout};
+use super::{ServiceRequest, provider, request_by_name, with_timeout};
 use crate::context::ClusterContext;
 
 /// The blocking locks of a database. Each item is a new sample.
@@ -35,7 +36,7 @@ pub(crate) async fn sample(
     context: &ClusterContext,
     stop: &CancellationToken,
 ) -> LockSamples {
-    let databases = context.read(|state| databases_of(state, application, &[POSTGRES, MYSQL]));
+    let databases = context.read(|state| services_of_kinds(state, application, &[POSTGRES, MYSQL]));
     let runs = databases.into_iter().map(|service| async move {
         let mut tracker = LockTracker::default();
         let outcome = match request_by_name(application, &service, context) {

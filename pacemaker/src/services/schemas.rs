@@ -5,12 +5,13 @@ use std::io;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{MYSQL, POSTGRES};
 use common::schema::{SchemaDepth, Schemas};
+use pacemaker_core::lookups::service_kinds::services_of_kinds;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_views::rehearsals::statements::RunningCode;
 
 use super::postgres::statements;
 pub(crate) use super::postgres::statements::RecordedStatement;
-use super::{databases_of, provider, request_by_name, with_timeout};
+use super::{provider, request_by_name, with_timeout};
 use crate::context::ClusterContext;
 
 /// The schemas of all PostgreSQL and MySQL databases of an application. Counting rows has no time limit.
@@ -20,7 +21,7 @@ pub(crate) async fn read(
     context: &ClusterContext,
 ) -> io::Result<Schemas> {
     let mut schemas = Schemas::new();
-    for service in context.read(|state| databases_of(state, application, &[POSTGRES, MYSQL])) {
+    for service in context.read(|state| services_of_kinds(state, application, &[POSTGRES, MYSQL])) {
         let request = request_by_name(application, &service, context)?;
         schemas.insert(service.to_string(), provider(&request)?.schema(request, depth).await?);
     }

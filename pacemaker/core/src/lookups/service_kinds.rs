@@ -119,6 +119,17 @@ pub fn kind_of(state: &State, application: ApplicationId, service: &ServiceSpec)
     }
 }
 
+/// The services of an application that have one of these kinds.
+pub fn services_of_kinds(state: &State, id: ApplicationId, kinds: &[&str]) -> Vec<ServiceName> {
+    let Some(application) = state.applications.get(&id) else {
+        return Vec::new();
+    };
+
+    let has_kind =
+        |service: &&ServiceSpec| kind_of(state, id, service).is_some_and(|kind| kinds.contains(&kind.as_str()));
+    application.services.iter().filter(has_kind).map(|service| service.name.clone()).collect()
+}
+
 /// The folder of a service, if it is a shared directory.
 pub fn shared_directory(state: &State, application: &Application, service: &ServiceSpec) -> Option<SharedDirectory> {
     let Source::Offered(offer) = source_of(state, application.id, service) else {

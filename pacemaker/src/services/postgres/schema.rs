@@ -9,8 +9,8 @@ use tokio_postgres::{Client, Error};
 /// rows can be counted, the column, and whether that is required. A partition counts as a part of its table,
 /// and the schemas of imports are left out.
 const COLUMNS_QUERY: &str = r"SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname,
-        CASE WHEN relkind IN ('r', 'p') AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
-            AND NOT row_security_active(c.oid) THEN format('%I.%I', nspname, relname) END,
+        CASE WHEN relkind IN ('r', 'p') AND has_schema_privilege(n.oid, 'USAGE')
+            AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid) THEN format('%I.%I', nspname, relname) END,
         attname::text, attnotnull AND NOT atthasdef AND attidentity = '' AND typdefault IS NULL
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
         JOIN pg_catalog.pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped

@@ -1,7 +1,7 @@
 //! PostgreSQL: finds the statements that the current code has run, and lets a copy parse them.
 //!
-//! The baseline is an unlogged table in the maintenance database. So it is empty after a crash, a failover and a restore
-//! from files, which are exactly the events after which the server counts from zero.
+//! The baseline is an unlogged table in the maintenance database. So it is empty after a crash, a failover and a
+//! restore from files, which are exactly the events after which the server counts from zero.
 
 use std::io;
 
