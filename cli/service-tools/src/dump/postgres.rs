@@ -2,8 +2,8 @@
 //! transactions are left out, and new objects replace existing ones with the same name.
 //!
 //! An import changes the live objects in one transaction, which [`staging`] keeps out of the way of readers.
-//! [`restore`] loads the output of `pg_dump` in many, and keeps the privileges and settings of a backup. All statements run as the
-//! application.
+//! [`restore`] loads the output of `pg_dump` in many, and keeps the privileges and settings of a backup. All
+//! statements run as the application.
 
 mod cleaning;
 pub(crate) mod restore;

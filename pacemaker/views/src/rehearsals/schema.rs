@@ -217,7 +217,7 @@ mod tests {
         let is_problem = |mentions: &[(SchemaName, String)], accepted: &[String]| {
             let mut changes = compare(&orders("id coupon", 5), &orders("id", 5));
             judge(&mut changes, &orders("id coupon", 5), mentions, accepted);
-            changes[0].is_problem
+            changes.first().unwrap().is_problem
         };
 
         assert!(is_problem(&[mention(Some("coupon"))], &[]));
@@ -237,6 +237,6 @@ mod tests {
 
         judge(&mut changes, &before, &[mention(None)], &[]);
 
-        assert!(changes[0].is_problem);
+        assert!(changes.first().unwrap().is_problem);
     }
 }
