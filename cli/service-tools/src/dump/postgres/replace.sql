@@ -125,10 +125,11 @@ END $$;
 -- Does what follows the commit. The dump's data is live, so nothing here may fail the import.
 CREATE FUNCTION pg_temp.pm_finish() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+  -- This comes first, because a session that has prepared a statement before the commit waits for the old tables' locks.
+  PERFORM pg_temp.pm_validate_keys();
   BEGIN
     PERFORM pg_temp.pm_drop_replaced();
   EXCEPTION WHEN OTHERS THEN
     RAISE WARNING 'could not drop the replaced tables, which stay in the schemas pm_replaced_* until the next import: %', SQLERRM;
   END;
-  PERFORM pg_temp.pm_validate_keys();
 END $$;

@@ -227,3 +227,45 @@ async fn table_that_would_leave_orphans_in_a_live_table_is_refused() -> Result<(
     ensure!(databases.export(&[]).await? == before, "the data has changed");
     Ok(())
 }
+
+#[tokio::test]
+async fn tables_that_need_a_postponed_trigger_or_operator_are_imported() -> Result<()> {
+    let partition = "CREATE TABLE days (day int) PARTITION BY LIST (day); CREATE TABLE day PARTITION OF days DEFAULT;
+        CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TRIGGER pass AFTER INSERT ON days FOR EACH ROW EXECUTE FUNCTION pass();
+        ALTER TABLE day DISABLE TRIGGER pass";
+    let operator = "CREATE EXTENSION intarray; CREATE TABLE lists (items int[] CHECK (items && ARRAY[1]))";
+
+    for (setup, removal) in [(partition, "DROP TABLE days"), (operator, "DROP TABLE lists; DROP EXTENSION intarray")] {
+        let server = postgres_with_databases().await?;
+        psql(&server, SHOP, setup).await?;
+        let databases = Databases::new("pgsql", &server);
+        let dump = databases.export(&[]).await?;
+        psql(&server, SHOP, removal).await?;
+
+        databases.client(&["import"], &dump).await?;
+
+        ensure!(databases.export(&[]).await? == dump, "the data differs after `{removal}`");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn foreign_key_of_a_single_table_stays_valid_under_forced_row_security() -> Result<()> {
+    let server = postgres_with_databases().await?;
+    psql(&server, SHOP, ORDERS).await?;
+    let databases = Databases::new("pgsql", &server);
+    let dump = databases.client(&["export", "--table=orders"], b"").await?;
+    // The owner could not export such a table, so its dump is from an administrator.
+    let first_key = "ALTER TABLE ONLY public.orders\n    ADD CONSTRAINT orders_pkey";
+    let policies = "ALTER TABLE ONLY public.orders FORCE ROW LEVEL SECURITY;
+        ALTER TABLE public.orders ENABLE ROW LEVEL SECURITY;";
+    let dump = String::from_utf8(dump)?.replace(first_key, &format!("{policies}\n{first_key}"));
+
+    databases.client(&["import"], dump.as_bytes()).await?;
+
+    let key = "SELECT convalidated, relforcerowsecurity FROM pg_constraint JOIN pg_class c ON c.oid = conrelid \
+        WHERE conname = 'orders_buyer_fkey'";
+    assert_eq!(psql(&server, SHOP, key).await?, "t|t\n");
+    Ok(())
+}

@@ -25,11 +25,31 @@ BEGIN
 END $$;
 
 CREATE FUNCTION pg_temp.pm_add_key(table_name text, key_name text, statement text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  key pg_constraint;
+  forced regclass[];
+  relation regclass;
 BEGIN
   EXECUTE statement || ' NOT VALID';
-  INSERT INTO pm_unvalidated
-  SELECT oid FROM pg_constraint
-  WHERE conrelid = table_name::regclass AND conname = (parse_ident(key_name))[1] AND statement NOT LIKE '% NOT VALID';
+  IF statement LIKE '% NOT VALID' THEN
+    RETURN;
+  END IF;
+
+  SELECT * INTO key FROM pg_constraint WHERE conrelid = table_name::regclass AND conname = (parse_ident(key_name))[1];
+  forced := ARRAY(SELECT oid FROM pg_class WHERE oid IN (key.conrelid, key.confrelid) AND relforcerowsecurity);
+  IF cardinality(forced) = 0 THEN
+    INSERT INTO pm_unvalidated VALUES (key.oid);
+    RETURN;
+  END IF;
+
+  -- The check must see all rows, and turning the policies off needs the lock that the import has now.
+  FOREACH relation IN ARRAY forced LOOP
+    EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', relation);
+  END LOOP;
+  EXECUTE format('ALTER TABLE %s VALIDATE CONSTRAINT %s', table_name, key_name);
+  FOREACH relation IN ARRAY forced LOOP
+    EXECUTE format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', relation);
+  END LOOP;
 -- Before version 18, a foreign key of a partitioned table cannot be NOT VALID.
 EXCEPTION WHEN wrong_object_type THEN
   EXECUTE statement;

@@ -231,7 +231,9 @@ impl Preparation {
             return if is_prepared && self.can_try(scanned) { Timing::Task } else { Timing::Postponed };
         }
 
-        let completes = is_one_of(head, COMPLETING_STATEMENTS) && target.is_some_and(|name| self.is_ready(name));
+        // A partition gets its triggers from a postponed statement that only names its parent.
+        let is_ready = target.is_some_and(|name| self.is_ready(name)) && !scanned.has_one_of(&["TRIGGER"]);
+        let completes = is_one_of(head, COMPLETING_STATEMENTS) && is_ready;
         let creates = is_one_of(head, TABLE_STATEMENTS) && target.is_some();
         if (creates || completes) && self.can_prepare(scanned, staging) {
             return Timing::Relation;
@@ -270,7 +272,9 @@ impl Preparation {
             let is_live = self.live_types.contains(&name.name) || staging.functions.has(&name.name);
             is_prepared || name.schema == b"pg_catalog" || (is_live && !ties_relations)
         };
-        scanned.names.iter().all(exists) && !scanned.has_one_of(&FUNCTION_NAME_TYPES)
+        // An operator may come from a postponed extension, and has no name that could be looked up.
+        let has_unknown_needs = scanned.has_one_of(&FUNCTION_NAME_TYPES) || scanned.has_one_of(&["OPERATOR"]);
+        scanned.names.iter().all(exists) && !has_unknown_needs
     }
 
     /// True if an index or a constraint cannot get the live predecessor of an object that the dump replaces.
