@@ -286,8 +286,8 @@ mod tests {
 
     #[test]
     fn file_that_also_names_the_table_is_preferred() {
-        let files = [("a.py", "note"), ("models.py", "class Order:\n    note"), ("z.py", "note")];
+        let files = [("a.py", "note"), ("orders/models.py", "class Order:\n    note"), ("z.py", "note")];
 
-        assert_eq!(place("orders_order/note", &files), "models.py:2");
+        assert_eq!(place("orders_order/note", &files), "orders/models.py:2");
     }
 }
