@@ -256,11 +256,13 @@ async fn foreign_key_of_a_single_table_stays_valid_under_forced_row_security() -
     psql(&server, SHOP, ORDERS).await?;
     let databases = Databases::new("pgsql", &server);
     let dump = databases.client(&["export", "--table=orders"], b"").await?;
-    // The owner could not export such a table, so its dump is from an administrator.
+    // The owner could not export such a table. `pg_dump` forces the policies before the keys, and enables them after.
     let first_key = "ALTER TABLE ONLY public.orders\n    ADD CONSTRAINT orders_pkey";
-    let policies = "ALTER TABLE ONLY public.orders FORCE ROW LEVEL SECURITY;
-        ALTER TABLE public.orders ENABLE ROW LEVEL SECURITY;";
-    let dump = String::from_utf8(dump)?.replace(first_key, &format!("{policies}\n{first_key}"));
+    let last_key = "REFERENCES public.users(id);";
+    let dump = String::from_utf8(dump)?
+        .replace(first_key, &format!("ALTER TABLE ONLY public.orders FORCE ROW LEVEL SECURITY;\n{first_key}"))
+        .replace(last_key, &format!("{last_key}\nALTER TABLE public.orders ENABLE ROW LEVEL SECURITY;"));
+    ensure!(dump.matches("ROW LEVEL SECURITY").count() == 2);
 
     databases.client(&["import"], dump.as_bytes()).await?;
 
