@@ -61,7 +61,7 @@ fn lost_rows(old: &TableSchema, new: &TableSchema) -> Option<[u64; 2]> {
 }
 
 /// The names to search for in the source of the current release: what was removed, the tables of removed columns, and
-/// the [`controls`]. Empty if nothing was removed.
+/// some tables that remain. Empty if nothing was removed.
 pub fn names_to_search(changes: &[SchemaChange], before: &Schemas) -> Vec<SchemaName> {
     let removed = changes.iter().filter(|change| change.kind == SchemaChangeKind::Removed);
     let mut names: Vec<SchemaName> =
