@@ -49,7 +49,7 @@ pub(crate) fn run() -> Result<(), ToolError> {
     search().map_err(|error| ToolError::new("search the source", error.to_string()))
 }
 
-/// How well a file shows that a name is used. The user gets to see the best place.
+/// The strength of a match. The verdict shows the file and line of the strongest match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum MatchQuality {
     InPackage,

@@ -114,7 +114,7 @@ pub struct BrokenStatement {
 }
 
 impl BrokenStatement {
-    /// How often production runs it, in words.
+    /// Describes the frequency of the statement, such as `12 times in 3h`.
     pub fn describe_frequency(&self) -> String {
         format!("{} in {}", count(self.calls, "time"), self.period.rounded())
     }

@@ -1,4 +1,4 @@
-//! What rehearsals have shown about the promotion of a release, and about a rollback across its migration.
+//! Finds the rehearsals that warn against promoting a release, or against rolling back across its migration.
 //!
 //! A verdict belongs to the code, so it also counts for a later release with the same source, such as a restart.
 

@@ -112,9 +112,7 @@ pub(in crate::services) async fn since_baseline(
         client.query_one(BASELINE_QUERY, &[&release.0.cast_signed()]).await.map_err(|error| io_error(&error))?;
     let has_other_code: bool = baseline.get(0);
     if has_other_code {
-        return Err(io::Error::other(
-            "they cannot be told from those of the previous release, which may still be running",
-        ));
+        return Err(io::Error::other("the previous release may still be running, and its statements are mixed in"));
     }
 
     let period = Span(baseline.get::<_, i64>(1).unsigned_abs());

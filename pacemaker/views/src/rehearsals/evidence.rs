@@ -9,7 +9,7 @@ const NAMED_PAGES_MAX: usize = 5;
 /// The statuses of a page whose record does not exist.
 const MISSING_STATUSES: [u16; 2] = [404, 410];
 
-/// How the copy's current release has responded, compared with production.
+/// The result of comparing a page in the copy's current release with the same page in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PageStanding {
     /// The copy has sent the page.
