@@ -344,6 +344,8 @@ pub struct AssignedBuild {
     /// True if the build begins with an empty cache.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_clean: bool,
+    /// Set for the build of a preview, which gives way to other builds.
+    pub preview: Option<PreviewBuild>,
     /// True for release commands. They run once in a finished package, and do not create one.
     #[serde(rename = "is_release", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_release_command: bool,
@@ -357,6 +359,20 @@ pub struct AssignedBuild {
     pub keep: Option<AssignedKeep>,
     /// A one-off command, which runs after the scripts and does not create a package either.
     pub run: Option<AssignedRun>,
+}
+
+/// The build of a preview or of a template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewBuild {
+    /// The application whose cache is copied if the preview has none on this node.
+    pub first_cache: Option<ApplicationId>,
+}
+
+impl PreviewBuild {
+    /// The number of such builds that may run at once on a node with this many places. One place stays free for others.
+    pub fn places(all: usize) -> usize {
+        all.saturating_sub(1).max(1)
+    }
 }
 
 /// A one-off command.

@@ -5,6 +5,7 @@
 pub mod api;
 pub mod checks;
 pub mod held;
+pub mod pull_requests;
 pub mod verdict;
 
 use derive_more::Display;

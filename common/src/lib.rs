@@ -49,6 +49,7 @@ pub mod parts;
 pub mod pattern;
 pub mod peers;
 pub mod plan;
+pub mod previews;
 pub mod protocol;
 pub mod public_url;
 pub mod recipe;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::forge::Forge;
 use crate::forge::checks::Checks;
+use crate::forge::pull_requests::ListedPullRequest;
 use crate::id::{JobId, VersionNumber};
 use crate::revision::Revision;
 use crate::secret::Secret;
@@ -108,8 +109,6 @@ pub struct FetchError {
 impl FetchError {
     /// The code of a repository that refuses the credentials, or needs some.
     pub const ACCESS_REFUSED: &str = "repository_refused";
-    /// The code of a preview that waits for its own address of a database or queue.
-    pub const PREVIEW_HELD: &str = "preview_held";
 
     /// An error that has only a reason.
     pub fn new(why: impl Into<String>) -> Self {
@@ -167,6 +166,25 @@ pub enum ForgeAction {
         /// The secret of the new webhook; without a secret, the old webhooks are only removed.
         secret: Option<Secret>,
     },
+    /// List the open pull requests.
+    ListPullRequests {
+        /// The pull requests to ask for one by one, if the list lacks them.
+        known: Vec<u64>,
+    },
+    /// Find out whether a branch changes the application's folder.
+    CompareFolder {
+        /// The branch of a pull request.
+        branch: String,
+    },
+    /// Write the cluster's comment on a pull request.
+    SetComment {
+        /// The pull request.
+        pull_request: u64,
+        /// The comment to replace. A new comment is added without it, or if it was deleted.
+        comment: Option<u64>,
+        /// The text, in Markdown.
+        text: String,
+    },
 }
 
 /// The standard output of a [`ForgeTask`].
@@ -185,6 +203,15 @@ pub struct ForgeResult {
     /// The repository's new URL, if it was renamed or transferred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renamed_to: Option<String>,
+    /// The open pull requests, and those that the forge has reported as closed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pull_requests: Vec<ListedPullRequest>,
+    /// True if the compared branch does not change the application's folder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_untouched: bool,
+    /// The ID of the comment that was written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<u64>,
 }
 
 /// The beginning of the names of the tokens that deploy repositories. Jobs and releases store them as their authors.

@@ -12,7 +12,7 @@ pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
 /// The name of a Redis in which tasks wait. It has nightly backups, whatever its settings are.
 pub const QUEUE_SERVICE: &str = "queue";
 
-/// The variable that marks an instance type whose background work previews do not start: a worker gets no instances
+/// The variable with which a manifest marks a type whose background work previews do not start: a worker gets no instances
 /// there until it is scaled, and any type loses its crons.
 pub const SKIP_IN_PREVIEWS: &str = "PAASMAKER_SKIP_IN_PREVIEWS";
 

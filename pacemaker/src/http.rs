@@ -49,6 +49,7 @@ mod packages;
 mod passwords;
 mod peer;
 mod plans;
+mod previews;
 mod problems;
 mod proofs;
 mod protection;

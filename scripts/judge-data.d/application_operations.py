@@ -10,6 +10,7 @@ from steps import (
     ask_to_end_protection,
     commit,
     edit_code,
+    open_pull_request,
     push,
     remember,
     rename_worker,
@@ -33,6 +34,7 @@ CONNECTION = (
 CONNECT = [commit, call("POST /v1/repositories", f'{CONNECTION}, "hook_secret": "{HOOK_SECRET}"}}'), wait_for_jobs]
 # Nothing is deployed from a branch that does not exist.
 CONNECT_IDLY = [commit, "pm repository connect $application $forge/$application.git --branch none --detach"]
+WITH_PREVIEWS = "pm repository connect $application $forge/$application.git --pull-requests"
 DISCONNECT = "pm repository disconnect $application"
 
 RELEASES = [
@@ -132,6 +134,13 @@ REPOSITORIES = [
     ),
     command(
         "POST ~/previews", "pm repository previews $application MODE=preview", prepare=CONNECT_IDLY, finish=[DISCONNECT]
+    ),
+    command(
+        "POST ~/repository/previews",
+        "pm repository fetch $application --pull-request 1",
+        prepare=[*CONNECT, WITH_PREVIEWS, open_pull_request],
+        finish=[DISCONNECT],
+        **NEW,
     ),
     command("DELETE ~/repository", DISCONNECT, prepare=CONNECT_IDLY, **ORDINARY),
     request("POST /v1/registry-hook", "{}"),

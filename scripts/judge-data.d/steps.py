@@ -86,6 +86,19 @@ def send_webhook(application: Application) -> Outcome:
     return outcome
 
 
+def open_pull_request(application: Application) -> Outcome:
+    """Reports the main branch as merge request 1, as GitLab would, and waits for its result."""
+    request = {"iid": 1, "action": "open", "source_branch": "main", "source_project_id": 1, "target_project_id": 1}
+    body = json.dumps({"project": {"path_with_namespace": application.name}, "object_attributes": request}).encode()
+    headers = {"X-Gitlab-Event": "Merge Request Hook", "X-Gitlab-Token": HOOK_SECRET}
+    outcome = application.cluster.request(application.fill("POST /v1/hooks/$id"), body, headers)
+
+    repository = application.fill("/v1/applications/$id/repository")
+    if outcome.is_success and not wait_until(lambda: not application.cluster.get(repository)["waiting"], 180):
+        raise JudgeError("the pull request got no result")
+    return outcome
+
+
 def upload(line: str) -> Step:
     """Sends the project as a package, whose digest and size become `$digest` and `$size`."""
 

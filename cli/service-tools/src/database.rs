@@ -95,6 +95,7 @@ impl Database {
             | ClientTask::List
             | ClientTask::Read
             | ClientTask::Inspect
+            | ClientTask::Prune
             | ClientTask::Search
             | ClientTask::Unpack
             | ClientTask::Send
@@ -126,6 +127,7 @@ impl Database {
             | ClientTask::List
             | ClientTask::Read
             | ClientTask::Inspect
+            | ClientTask::Prune
             | ClientTask::Search
             | ClientTask::Unpack
             | ClientTask::Send

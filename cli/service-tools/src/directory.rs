@@ -13,6 +13,7 @@ mod kept;
 mod merge;
 mod moment;
 mod part;
+pub(crate) mod prune;
 pub(crate) mod schemas;
 mod sqlite;
 pub(crate) mod transfer;

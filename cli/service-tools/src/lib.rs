@@ -81,6 +81,8 @@ pub enum ClientTask {
     Read,
     /// Print the tables and columns of the SQLite databases in all directories.
     Inspect,
+    /// Delete all files but those that standard input names, and rewrite the SQLite databases among them.
+    Prune,
     /// Print where the application's source names the tables and columns from standard input.
     Search,
     /// Print the service's URL.
@@ -148,6 +150,9 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     if task == ClientTask::Inspect {
         let depth = if selector.schema { SchemaDepth::Columns } else { SchemaDepth::Rows };
         return directory::schemas::print(&named_directories()?, depth);
+    }
+    if task == ClientTask::Prune {
+        return directory::prune::run(&named_directories()?);
     }
     if task == ClientTask::Search {
         return source_search::run();

@@ -16,7 +16,6 @@ use common::credentials::default_variables;
 use common::manifest::{runtime, variable_name};
 use common::pattern::pattern;
 use common::secret::SecretFormat;
-use common::suggestions::SKIP_IN_PREVIEWS;
 use common::version_checks::INSTANCE_TYPES_MAX;
 use serde_json::Value;
 
@@ -259,11 +258,6 @@ impl Process {
     /// Adds a command that runs before each start.
     pub(crate) fn startup(&mut self, text: impl Into<String>, reason: &str) {
         self.startup.push(Command::new(text, reason));
-    }
-
-    /// Keeps previews from running its crons and, for a worker, its instances.
-    pub(crate) fn skip_in_previews(&mut self) {
-        self.env.insert(SKIP_IN_PREVIEWS.to_owned(), "1".to_owned());
     }
 }
 

@@ -10,6 +10,8 @@ use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, VersionNumber, WorkspaceStub};
 use crate::manifest::overrides::Overrides;
 use crate::rights::UserRole;
+use crate::settings::VariableName;
+use crate::time::Span;
 
 /// Override keys of the manifest, or change the image.
 pub const SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<Defined>> = Endpoint::post(
@@ -142,6 +144,25 @@ pub struct PreviewsRequest {
     pub variables: Vec<SettingChange>,
     /// The shell command that scrubs a copy of the data; empty to copy none. Setting one needs the role `operator`.
     pub scrub: Option<String>,
+    /// The shell command that fills an empty database; empty to run none. It replaces a scrubbing command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seed: Option<String>,
+    /// Further variables that previews get with production's value, which needs the role `operator`. A change in
+    /// `variables` takes one back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub share: Vec<VariableName>,
+    /// All paths whose files previews get after the scrubbing. Adding one needs the role `operator`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<Vec<String>>,
+    /// The most previews at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u32>,
+    /// The time without a push or a visit after which a preview is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Span>,
+    /// The time without a request after which a preview sleeps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<Span>,
 }
 
 /// The result of changing definitions.

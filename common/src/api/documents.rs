@@ -12,6 +12,7 @@ use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, Serv
 use crate::manifest::added_cron::NewCron;
 use crate::manifest::overrides::Overrides;
 use crate::network::Network;
+use crate::previews::PreviewOptions;
 use crate::rights::UserRole;
 use crate::rules::is_default;
 use crate::settings::VariableName;
@@ -127,6 +128,9 @@ pub struct ApplicationDocument {
     /// The command that scrubs the data of previews.
     #[serde(skip_serializing_if = "is_default")]
     pub preview_scrub: Option<String>,
+    /// The other choices for previews.
+    #[serde(skip_serializing_if = "is_default")]
+    pub preview_options: Option<PreviewOptions>,
     /// The processes that do not run: `all` or `background`.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped: Option<Stopped>,

@@ -1,15 +1,19 @@
 //! Repositories whose pushes are deployed automatically.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::CONFIRMS_HEADER;
+use super::rehearsals::Verdict;
 use super::{Access, Endpoint, Json, NoQuery, Octets, RequestHeader, Text};
 use crate::id::{ApplicationId, ApplicationName, WorkspaceStub};
+use crate::previews::{PreviewData, PreviewStatus};
 use crate::repository::{FetchError, Fetched, Keys, ProjectFolder};
 use crate::rights::UserRole;
 use crate::secret::Secret;
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// Deploy an application from a repository after every push. The application need not exist yet.
 pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<ConnectedRepository>> = Endpoint::post(
@@ -48,6 +52,15 @@ pub const FETCH: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::post(
     "Fetch the newest commit of the application's repository, and deploy it",
 )
 .headers(&[RequestHeader { name: CONFIRMS_HEADER, is_required: false }])
+.success_status(202)
+.role(UserRole::Developer);
+
+/// Deploy the newest commit of a pull request, also if its preview was removed.
+pub const FETCH_PREVIEW: Endpoint<ApplicationId, NoQuery, Json<FetchPreview>, ()> = Endpoint::post(
+    "/v1/applications/{application}/repository/previews",
+    "fetch the pull request",
+    "Deploy the newest commit of a pull request, also if its preview was removed",
+)
 .success_status(202)
 .role(UserRole::Developer);
 
@@ -116,6 +129,14 @@ pub struct ConnectRepository {
     pub requires_pass: Option<bool>,
 }
 
+/// A request to deploy a pull request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FetchPreview {
+    /// The number that the forge shows.
+    pub pull_request: u64,
+}
+
 /// The response to connecting a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConnectedRepository {
@@ -168,6 +189,50 @@ pub struct RepositoryView {
     /// Why the newest commit is not live, in words; omitted if it is, or is being deployed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_live: Option<String>,
+    /// The reason for each entry of `waiting` that has not begun.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub waits_for: BTreeMap<String, String>,
+    /// The previews; omitted if pull requests are not deployed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previews: Option<PreviewsView>,
+}
+
+/// The previews of an application.
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewsView {
+    /// The most previews at once.
+    pub limit: u32,
+    /// The time without a push or a visit after which a preview is removed.
+    pub expiry: Span,
+    /// The secrets and addresses of production for which previews have no value.
+    pub lacking: Vec<String>,
+    /// The data that new previews get; omitted if they start empty.
+    pub data: Option<PreviewData>,
+    /// True while a new template is being made.
+    pub is_refreshing: bool,
+    /// The reason why the last template could not be made.
+    pub failure: Option<String>,
+    /// The open pull requests, newest first.
+    pub pull_requests: Vec<PreviewView>,
+}
+
+/// A pull request and its preview.
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewView {
+    /// The number that the forge shows.
+    pub pull_request: u64,
+    /// The state of its preview.
+    pub status: PreviewStatus,
+    /// The last push or visit.
+    pub used: Timestamp,
+    /// The URL of the preview.
+    pub url: Option<String>,
+    /// The data that the preview has started with.
+    pub data: Option<PreviewData>,
+    /// The verdict on the migrations of its newest commit.
+    pub verdict: Option<Verdict>,
 }
 
 /// The result of a commit.
@@ -188,6 +253,11 @@ pub struct FetchView {
 }
 
 impl FetchView {
+    /// True for a pull request that has got no preview, because it does not change the application's folder.
+    pub fn is_skipped(&self) -> bool {
+        self.source.starts_with('#') && self.failure.is_none() && self.fetched == Fetched::default()
+    }
+
     /// The reason why the commit was not deployed, also if an older program has recorded it.
     pub fn error(&self) -> Option<FetchError> {
         self.error.clone().or_else(|| self.failure.as_deref().map(FetchError::from_older_text))

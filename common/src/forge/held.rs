@@ -30,7 +30,7 @@ impl std::fmt::Display for HeldCommit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldCause {
-    /// The commit's checks have not ended yet, or it has none and may only concern other folders.
+    /// The commit waits for its checks or for other pushes, or it has no checks and may only concern other folders.
     Waiting,
     /// The commit's checks have failed or timed out, or it has none.
     FailedChecks,

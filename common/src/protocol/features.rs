@@ -50,7 +50,6 @@ features! {
         FoundFilesInBackups: "keeping found files before a nightly or a final backup",
         ExplicitScopes: "tokens and roles that cover the whole cluster only on request",
         RequiredSecondFactor: "requiring a second factor",
-        HeldPreviews: "deploying a preview that was held back",
         ShortenedGracePeriods: "shortening the grace period of finishing workers",
         PrivateReleases: "the login at the hostnames of releases that are not current",
         ClosedInstallers: "the login in front of an installer",
@@ -68,6 +67,7 @@ features! {
         BuildsWhilePublishing: "workers that keep running while published code is built",
         ServerCopies: "copies of a PostgreSQL that are servers of their own",
         RehearsalEvidence: "rehearsals that compare schemas, or log in",
+        SafePreviews: "previews with templates, limits and hostnames of their own",
         OnePlan: "one plan for all applications",
     ],
 }

@@ -33,6 +33,7 @@ use common::job::waiting_for_builds;
 use tokio_util::sync::CancellationToken;
 
 use super::cache::Cache;
+use super::queue::Priority;
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::execute::sandbox::PreparedSandbox;
 use crate::instances::execute::{Executor, Shared};
@@ -93,8 +94,9 @@ impl Shared {
 
         let job = assigned.job;
         let on_wait = |other_jobs: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &other_jobs));
+        let priority = if assigned.preview.is_some() { Priority::Preview } else { Priority::Normal };
         let _permit = tokio::select! {
-            turn = self.builds.acquire(job, on_wait) => turn,
+            turn = self.builds.acquire(job, priority, on_wait) => turn,
             () = cancelled.cancelled() => return Err(aborted()),
         };
 
@@ -103,6 +105,18 @@ impl Shared {
         self.keep_for_next_build(assigned, outcome.is_ok()).await;
         remove(&self.directories, assigned.job).await;
         outcome
+    }
+
+    /// Gives the first build of a preview a copy of its template's cache. Without one, the build only takes longer.
+    async fn copy_first_cache(&self, assigned: &AssignedBuild) {
+        let Some(template) = assigned.preview.and_then(|preview| preview.first_cache) else {
+            return;
+        };
+        let own = Cache(self.directories.cache(assigned.subject.application_id));
+        let original = Cache(self.directories.cache(template));
+        if let Err(error) = host::blocking(move || own.begin_with(&original)).await {
+            tracing::warn!(job = %assigned.job, %error, "could not copy the cache of a template: the build is slower");
+        }
     }
 
     async fn work(
@@ -115,6 +129,8 @@ impl Shared {
         if assigned.is_clean {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
+        } else {
+            self.copy_first_cache(assigned).await;
         }
 
         let (assigned, _toolchains) = &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;

@@ -21,6 +21,12 @@ pub(super) const SANDBOX_PATH: &str = "/cache";
 /// headers of Node.js into the cache.
 pub(super) const COMMAND: &str =
     concat!(include_str!("cached.sh"), include_str!("spares.sh"), include_str!("headers.sh"));
+/// The directory with the spares. Their listings are valid only for the files themselves, so a copy leaves them out.
+pub(super) const SPARES: &str = "spare";
+/// The directory with a layer of Debian packages and its key. It is valid only for one user, so a copy leaves it out.
+pub(super) const APT_ENTRY: &str = "apt-layer";
+/// The directory in which another cache is copied.
+const PARTIAL_COPY: &str = "copy.partial";
 /// The time for which a `git push` may need its objects. It waits for the build, the release commands and the start.
 const PUSH_MAX_DURATION: Duration = Duration::from_hours(3);
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
@@ -50,6 +56,30 @@ impl Cache {
             Some(user) if user != owner => chown_all(&self.0, Some(user)),
             _ => Ok(()),
         }
+    }
+
+    /// Fills an empty cache with a copy of another, which shares no file with it. No build may be using the original.
+    pub(crate) fn begin_with(&self, original: &Self) -> io::Result<()> {
+        if entries(&self.0).next().is_some() || !original.0.is_dir() {
+            return Ok(());
+        }
+        original.mark_used();
+
+        // The copy appears when it is complete, so that no entry lacks files.
+        let partial = self.0.join(PARTIAL_COPY);
+        fs::create_dir_all(&partial)?;
+        for (name, path) in entries(&original.0).filter(|(name, _)| ![SPARES, APT_ENTRY].contains(&name.as_str())) {
+            if path.symlink_metadata()?.is_dir() {
+                package::copy_tree(&path, &partial.join(name), SystemTime::now(), None)?;
+            }
+        }
+        for (name, path) in Vec::from_iter(entries(&partial)) {
+            fs::rename(path, self.0.join(name))?;
+        }
+        fs::remove_dir(partial)?;
+
+        // The next `create` gives everything to the application's user.
+        host::set_owner(&self.0, Some(rustix::process::geteuid().as_raw()))
     }
 
     /// The mount for a sandbox.
@@ -127,6 +157,23 @@ mod tests {
         let has = |path| cache.path().join("node-gyp/24.1.0").join(path).exists();
         assert!(has("include/node/node_version.h") && has("deps/uv/include/uv.h"));
         assert!(!has("deps/uv/include/sqlite3.h"));
+    }
+
+    #[test]
+    fn preview_begins_with_a_copy_of_its_templates_cache_and_cannot_change_it() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let [template, preview] = ["1", "2"].map(|name| Cache(temp_dir.path().join(name)));
+        host::write_private(&template.0.join("pip/wheel"), b"main").unwrap();
+        host::write_private(&template.0.join("spare/listing"), b"inodes").unwrap();
+
+        preview.begin_with(&template).unwrap();
+        assert_eq!(fs::read(preview.0.join("pip/wheel")).unwrap(), b"main");
+        fs::write(preview.0.join("pip/wheel"), "branch").unwrap();
+        preview.begin_with(&template).unwrap();
+
+        assert_eq!(Vec::from_iter(entries(&preview.0).map(|(name, _)| name)), ["pip"]);
+        assert_eq!(fs::read(preview.0.join("pip/wheel")).unwrap(), b"branch");
+        assert_eq!(fs::read(template.0.join("pip/wheel")).unwrap(), b"main");
     }
 
     #[test]

@@ -131,6 +131,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        preview: None,
         tools: common::toolchain::OpenTools::default(),
     }
 }

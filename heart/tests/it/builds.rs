@@ -256,6 +256,7 @@ pub(crate) fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        preview: None,
         tools: common::toolchain::OpenTools::default(),
     }
 }

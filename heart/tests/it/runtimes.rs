@@ -139,6 +139,7 @@ async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) 
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        preview: None,
         tools: common::toolchain::OpenTools::default(),
     };
 

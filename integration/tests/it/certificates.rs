@@ -1,6 +1,6 @@
 //! Automatic certificates: from `pm domain add` to a page that a browser opens without complaint.
 
-mod authority;
+pub(crate) mod authority;
 mod browser;
 pub(crate) mod dns;
 

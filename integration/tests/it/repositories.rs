@@ -6,6 +6,8 @@ mod deploy_key;
 mod gitea;
 mod held;
 mod held_previews;
+mod preview_data;
+mod preview_week;
 mod rehearsals;
 mod scrubbing;
 mod workers;
@@ -29,6 +31,8 @@ use crate::support::{body, http_client, pm_line};
 
 /// The hostname that is routed to the API. Only browsers and git resolve it by themselves.
 const HOST: &str = "paasmaker.localhost";
+/// The things without which no copy can be scrubbed.
+const AIR_GAP: [testing::Need; 3] = [need::ROOT, need::IPROUTE, need::NFTABLES];
 pub(crate) const USER: &str = "ada";
 pub(crate) const PASSWORD: &str = "it's a $ecret";
 
@@ -109,9 +113,10 @@ async fn connect(dev: &DevProcess, forge: &Forge, extra: &[&str]) -> Result<Hook
 }
 
 /// Connects `shop`, opens a pull request whose preview gets scrubbed data, and waits until its branch is deployed.
-pub(crate) async fn preview_with_data(dev: &DevProcess, forge: &Forge, scrub: &str) -> Result<()> {
+pub(crate) async fn preview_with_data(dev: &DevProcess, forge: &Forge, scrub: &str, files: &str) -> Result<()> {
+    require(&AIR_GAP);
     let hook = connect(dev, forge, &["--pull-requests"]).await?;
-    dev.pm(&["repository", "previews", "shop", "--scrub", scrub]).await?.success()?;
+    dev.pm(&["repository", "previews", "shop", "--scrub", scrub, "--files", files]).await?.success()?;
     forge.push("idea", "an idea").await?;
     hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
     wait_for_preview(dev).await
@@ -241,7 +246,7 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
 async fn protected_application_outlives_the_preview_next_to_it() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    preview_with_data(&dev, &forge, "true").await?;
+    preview_with_data(&dev, &forge, "true", "").await?;
     let project = forge.work_tree();
     pm_line(&dev, &format!("deploy {} --as blog --workspace shop-pr-7", project.display())).await?;
     crate::protection::protect(&dev, "blog --workspace shop-pr-7").await?;

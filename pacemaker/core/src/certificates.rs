@@ -11,4 +11,5 @@
 pub mod authority;
 pub mod hostnames;
 pub mod keep;
+pub mod previews;
 pub mod zones;

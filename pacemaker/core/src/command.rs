@@ -161,6 +161,7 @@ commands! {
         WantFetch,
         #[serde(rename = "NoteFetch")] RecordFetch
     }
+    repositories::previews { RecordPullRequest, StepTemplate }
     repositories::watch { RecordLook, RecordHook }
     routes::cluster_hostname { SetHostname, ForgetHostname }
     routes::domains { AddDomain, RemoveDomain }

@@ -111,7 +111,9 @@ pub const OFFERS_MAX: usize = 200;
 /// again.
 pub const CERTIFICATES_MAX: usize = 15_000;
 /// Pull requests of one repository that wait for a deployment or removal: enough for a busy afternoon.
-pub const PREVIEWS_MAX: usize = 100;
+pub const PENDING_PULL_REQUESTS_MAX: usize = 100;
+/// Pull requests that are remembered per application, with or without a preview: those of a few busy weeks.
+pub const PULL_REQUESTS_KEPT: usize = 500;
 /// Fetches that are kept per application: a screenful.
 pub const FETCHES_KEPT: usize = 20;
 /// The longest URL of a repository, and the longest name of a branch.

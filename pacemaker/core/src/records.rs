@@ -16,6 +16,7 @@ pub mod network;
 pub mod nodes;
 pub mod notifications;
 pub mod outcome;
+pub mod previews;
 pub mod procedures;
 pub mod protection;
 pub mod rehearsals;

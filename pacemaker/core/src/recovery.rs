@@ -102,8 +102,8 @@ pub fn add_restored_node(
 }
 
 fn skip_ahead(counters: &mut Counters, elapsed: Span) {
-    let Counters { workspace, node, application, version, instance, job, cron_run } = counters;
-    for counter in [workspace, node, application] {
+    let Counters { workspace, node, application, version, instance, job, cron_run, preview_hostname } = counters;
+    for counter in [workspace, node, application, preview_hostname] {
         *counter = counter.saturating_add(SMALL_GAP).saturating_add(elapsed.0 / MINUTE_MS);
     }
     for busy_counter in [version, instance, job, cron_run] {

@@ -5,4 +5,5 @@
 
 pub mod commits;
 pub mod connection;
+pub mod previews;
 pub mod watch;

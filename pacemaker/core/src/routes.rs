@@ -7,5 +7,6 @@ pub(crate) mod claims;
 pub mod cluster_hostname;
 pub mod domains;
 pub mod hostnames;
+pub mod preview_hostnames;
 pub mod rules;
 pub mod table;

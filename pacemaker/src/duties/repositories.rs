@@ -1,8 +1,10 @@
 //! Repositories: the leader fetches and deploys what they want deployed.
 //!
 //! ```text
-//! wanted ──► a workspace, for a pull request ──► a token ──► pm git fetch, on a heart ──► RecordFetch
+//! wanted ──► a token ──► pm git fetch, on a heart ──► RecordFetch
 //! ```
+//! This file deploys branches, and `previews` has the duties for pull requests.
+//!
 //! Everything can be repeated: a commit that is already current is not deployed again. So if a leader dies, only time
 //! is lost.
 
@@ -22,23 +24,23 @@ use futures_util::stream;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, CreateToken, Outcome, RecordFetch, Rejection, RevokeToken};
+use pacemaker_core::lookups::previews::roles::PreviewRole;
 use pacemaker_core::lookups::scopes::deployment_scope;
-use pacemaker_core::records::repositories::BRANCH;
+use pacemaker_core::records::repositories::PendingFetch;
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::repositories::connection;
 use pacemaker_raft::{ProposeError, Proposer};
-use pacemaker_views::repositories::connection::{DueFetch, due_fetches};
+use pacemaker_views::previews::queue::{BRANCHES_AT_ONCE, DueFetch, due_branches};
 use pacemaker_views::users::tokens::access_token;
 use serde::{Deserialize, Serialize};
 
-use self::previews::preview_of;
 use super::runner::{AttemptOutcome, Duty};
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
 use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::DelegatedTask;
 
-pub(crate) use self::previews::{AbandonedPreviews, HeldPreviews, OutdatedPreviews};
+pub(crate) use self::previews::start_preview_duties;
 pub(crate) use self::watch::RepositoryWatches;
 
 /// The name under which the secrets of a repository are sealed.
@@ -104,32 +106,66 @@ enum RetryReason {
     Failed(String),
 }
 
+/// A commit to fetch, and the workspace in which it is deployed.
+struct Fetch<'a> {
+    /// The application that is connected to the repository.
+    original: ApplicationId,
+    /// The purpose of the workspace; none for the application's own.
+    role: Option<PreviewRole>,
+    wanted: &'a PendingFetch,
+}
+
 impl Duty for Repositories {
-    /// The application, and its branch or one of its pull requests.
-    type Key = (ApplicationId, u64);
+    type Key = ApplicationId;
     /// A fetch, and how often it was tried.
     type Task = (DueFetch, u32);
-    /// Each fetch ends in a build, and a heart runs two builds at a time by default.
-    const CONCURRENCY: usize = 4;
+    const CONCURRENCY: usize = BRANCHES_AT_ONCE;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        due_fetches(state).into_iter().map(|due| ((due.application, due.pull_request), (due, 0))).collect()
+        due_branches(state).into_iter().map(|due| (due.application, (due, 0))).collect()
     }
 
     async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
-        let error = match self.fetch_once(due).await {
-            // A removal continues when something has changed. Other fetches have their turn in the meantime.
-            Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
-            Err(error) => error,
+        let fetched = self.fetch(Fetch { original: due.application, role: None, wanted: &due.wanted }).await;
+        let Some(result) = final_result(fetched, due, tries) else {
+            return AttemptOutcome::RetryAfter(RETRY_DELAY);
         };
-
-        *tries += if matches!(error, RetryReason::Failed(_)) { TRIES } else { 1 };
-        let reason = host::error_chain(&error);
-        tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
-        if *tries >= TRIES && self.record(due, failed(reason)).await.is_ok() {
-            return AttemptOutcome::Done;
+        match self.record(due, result).await {
+            Ok(()) => AttemptOutcome::Done,
+            Err(_) => AttemptOutcome::RetryAfter(RETRY_DELAY),
         }
-        AttemptOutcome::RetryAfter(RETRY_DELAY)
+    }
+}
+
+/// The result to record after an attempt; none if the fetch is tried again.
+fn final_result(fetched: Result<FetchResult, RetryReason>, due: &DueFetch, tries: &mut u32) -> Option<FetchResult> {
+    let error = match fetched {
+        Ok(result) => return Some(result),
+        Err(error) => error,
+    };
+
+    *tries += if matches!(error, RetryReason::Failed(_)) { TRIES } else { 1 };
+    let reason = host::error_chain(&error);
+    tracing::debug!(application = %due.application, reason, "could not fetch a repository");
+    (*tries >= TRIES).then(|| failed(reason))
+}
+
+impl Fetch<'_> {
+    /// The workspace and name under which the commit is deployed; none if it is no longer wanted.
+    fn target(&self, state: &State) -> Option<(WorkspaceStub, ApplicationName)> {
+        let original = state.applications().get(&self.original)?;
+        let repository = original.repository.as_ref()?;
+        if let Some(PreviewRole::PullRequest(number)) = self.role
+            && repository.wanted.get(&number).is_none_or(|wanted| wanted.is_closed)
+        {
+            return None;
+        }
+
+        let workspace = match self.role {
+            Some(role) => role.workspace(state, original)?,
+            None => state.workspace_records().get(&original.workspace)?.stub.clone(),
+        };
+        Some((workspace, original.name.clone()))
     }
 }
 
@@ -138,53 +174,15 @@ impl Repositories {
         Self { proposer: proposer.clone(), context: context.clone(), one_offs: one_offs.clone() }
     }
 
-    async fn fetch_once(&self, due: &DueFetch) -> Result<(), RetryReason> {
-        let Some((workspace, name)) = self.target(due) else {
-            return Ok(());
-        };
-
-        if due.wanted.is_closed {
-            if self.owns_preview(due, &workspace) {
-                self.remove_workspace(&workspace).await?;
-            }
-            return self.record(due, FetchResult::default()).await;
-        }
-
-        if due.pull_request != BRANCH {
-            self.create_preview(due, &workspace, &name).await?;
-        }
-        let outcome = self.fetch(due, workspace, name).await?;
-        self.record(due, outcome).await
-    }
-
-    /// The workspace and name under which a fetch is deployed; none if the fetch is not wanted now.
-    fn target(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
-        self.context.read(|state| {
-            connection::repository(state, due.application).ok()?;
-            let application = state.applications().get(&due.application)?;
-            let name = application.name.clone();
-            let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == application.workspace)?;
-            let stub = match due.pull_request {
-                BRANCH => workspace.stub,
-                number => preview_of(&name, &workspace.stub, number)?,
-            };
-            Some((stub, name))
-        })
-    }
-
     async fn propose(&self, command: Command) -> Result<Outcome, RetryReason> {
         self.proposer.propose(command).await?.map_err(RetryReason::Refused)
     }
 
     /// Fetches and deploys.
-    async fn fetch(
-        &self,
-        due: &DueFetch,
-        workspace: WorkspaceStub,
-        application: ApplicationName,
-    ) -> Result<FetchResult, RetryReason> {
+    async fn fetch(&self, due: Fetch<'_>) -> Result<FetchResult, RetryReason> {
+        let (workspace, application) = self.context.read(|state| due.target(state)).ok_or_else(no_longer_wanted)?;
         let request = self.context.read(|state| {
-            let repository = connection::repository(state, due.application).ok()?;
+            let repository = connection::repository(state, due.original).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.context)?;
             let branch = due.wanted.branch.as_ref().or(repository.branch.as_ref());
             let task = FetchTask {
@@ -195,8 +193,8 @@ impl Repositories {
                 forge: due.wanted.forge,
             };
             // A first deployment has no data to rehearse on.
-            let is_live = state.current_version_of(due.application).is_some();
-            let rehearse_flag = if !repository.rehearses || due.pull_request != BRANCH || !is_live {
+            let is_live = state.current_version_of(due.original).is_some();
+            let rehearse_flag = if !repository.rehearses || due.role.is_some() || !is_live {
                 None
             } else if repository.requires_pass {
                 Some("--require-pass".to_owned())
@@ -227,19 +225,18 @@ impl Repositories {
 
         let outcome = tokio::select! {
             outcome = self.run_task(task) => outcome,
-            () = self.until_disconnected(due.application, &url) => {
-                Err(RetryReason::Lost("the repository was disconnected".to_owned()))
-            }
+            () = self.until_unwanted(&due, &url) => Err(RetryReason::Lost("the fetch is no longer wanted".to_owned())),
         };
         self.revoke_token(&token).await;
         outcome
     }
 
-    /// Resolves when the application is disconnected from this address.
-    async fn until_disconnected(&self, application: ApplicationId, url: &str) {
+    /// Resolves when the application is disconnected from this address, or the pull request is closed.
+    async fn until_unwanted(&self, fetch: &Fetch<'_>, url: &str) {
         let check = |state: &State| {
-            let is_connected = connection::repository(state, application).is_ok_and(|repository| repository.url == url);
-            (!is_connected).then_some(())
+            let repository = connection::repository(state, fetch.original);
+            let is_wanted = repository.is_ok_and(|repository| repository.url == url) && fetch.target(state).is_some();
+            (!is_wanted).then_some(())
         };
         self.context.replica.wait_for(check).await;
     }
@@ -328,6 +325,10 @@ impl Repositories {
             Err(error) => Err(error),
         }
     }
+}
+
+fn no_longer_wanted() -> RetryReason {
+    RetryReason::Failed("the fetch is no longer wanted".to_owned())
 }
 
 fn failed(reason: impl Into<String>) -> FetchResult {

@@ -5,35 +5,30 @@ use std::sync::Arc;
 
 use common::api::applications::Observation;
 use common::api::definitions::{
-    CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET, SET_PREVIEWS, START, STOP,
-    SetRequest, UNDELETE, UndeleteRequest, VALUES,
+    CodeRollback, Defined, PUBLISH, PublishRequest, ROLL_BACK_CODE, SET, START, STOP, SetRequest, UNDELETE,
+    UndeleteRequest, VALUES,
 };
 use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key, parse_service_setting, values_of};
-use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::plans;
-use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Version;
 use pacemaker_core::records::definitions::{DataSource, Definition};
-use pacemaker_core::records::users::Scope;
 use pacemaker_views::definition::compile::{self, read_manifest};
-use pacemaker_views::definition::secrets::value_to_store;
-use pacemaker_views::definition::{self, deleted, previews, publication};
+use pacemaker_views::definition::{self, deleted, publication};
 use pacemaker_views::managed_servers::settings::check_has_server;
 
-use super::authentication::Caller;
 use super::deployments::{cron_key, job_started, may_deploy};
 use super::endpoint::{Call, Route, typed_route};
 use super::error::{ApiResult, Failure};
 use super::extract::IdempotencyKey;
 use super::scopes::find_application;
-use super::values::{invalid, new_value};
+use super::values::invalid;
 use super::written_files::{check_space, propose_checked};
 use super::{Api, images};
 
@@ -46,7 +41,6 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed_route(&START, start),
         typed_route(&PUBLISH, publish),
         typed_route(&UNDELETE, undelete),
-        typed_route(&SET_PREVIEWS, set_previews),
     ]
 }
 
@@ -300,47 +294,4 @@ async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequ
         Ok(Define { undeletes, ..compile::define(state, workspace, name, wanted, operation)? })
     };
     job_started(&define(&api, call.key, derive).await?, Vec::new())
-}
-
-async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PreviewsRequest>) -> ApiResult<Defined> {
-    let derive = |state: &State| {
-        let (application, workspace) = find_application(state, call.path)?;
-        let mut wanted = definition_of(state, application);
-
-        let previews = &mut wanted.previews;
-        for change in &call.body.variables {
-            let current = previews.variables.remove(change.name.as_str());
-            if let Some(new) = new_value(&api, change)? {
-                previews.variables.insert(change.name.to_string(), value_to_store(state, new, current.as_ref()));
-            }
-        }
-        if let Some(command) = &call.body.scrub {
-            previews.scrub = Some(command.clone()).filter(|command| !command.trim().is_empty());
-        }
-
-        let define = compile::define(state, &workspace, &application.name, wanted, Operation::Edit)?;
-        check_scrub(state, &call.caller, &define)?;
-        Ok(define)
-    };
-
-    Ok(to_response(&define(&api, call.key, derive).await?))
-}
-
-/// Only an operator can give previews a copy of the data, or change how it is scrubbed.
-pub(super) fn check_scrub(state: &State, caller: &Caller, define: &Define) -> ApiResult<()> {
-    let scrub = &define.wanted.previews.scrub;
-    if scrub.is_none() || *scrub == define.before.previews.scrub {
-        return Ok(());
-    }
-
-    let scope = deployment_scope(state, &define.workspace, &define.application).unwrap_or(Scope::Cluster);
-    if !caller.has_role(state, UserRole::Operator, scope) {
-        let reason = "To give previews a copy of the data, you need the role `operator`.";
-        return Err(Failure::token_forbids(reason));
-    }
-
-    if let Some(application) = state.deployed_to(&define.workspace, &define.application) {
-        previews::check_scrub(state, application, &define.wanted)?;
-    }
-    Ok(())
 }

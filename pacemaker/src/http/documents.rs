@@ -23,10 +23,11 @@ use pacemaker_views::definition::{self, compile};
 
 use super::Api;
 use super::authentication::Caller;
-use super::definitions::{check_scrub, propose, to_response};
+use super::definitions::{propose, to_response};
 use super::deployments::may_deploy;
 use super::endpoint::{Call, Route, typed_route};
 use super::error::ApiResult;
+use super::previews::check_previews;
 use super::values::{invalid, is_valid_value};
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -111,7 +112,7 @@ fn derive(
             compile::define(state, workspace, name, wanted, Operation::Edit)
         })
         .map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
-    check_scrub(state, caller, &define)?;
+    check_previews(state, caller, &define)?;
     Ok(define)
 }
 

@@ -172,13 +172,13 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
     let Some(original) = original else { return Vec::new() };
 
     let mut views = inherited_variables(state, original);
-    views.retain(|view| records_generation(view.name.as_str()) || view.source.as_deref() == Some("workspace"));
+    views.retain(|view| records_generation(view.name.as_str()));
     views
 }
 
 /// The variables of each instance type. A deployment merges the workspace's variables into the manifest's.
 fn type_variables(state: &State, application: &Application) -> Vec<SettingView> {
-    let workspace = previews::home_workspace(state, application);
+    let workspace = state.workspace_records().get(&previews::variables_workspace(state, application));
     let source = |name: &str| {
         let is_from_workspace =
             workspace.iter().flat_map(|workspace| workspace.variables.keys()).any(|key| key.as_str() == name);

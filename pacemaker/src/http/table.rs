@@ -7,7 +7,7 @@ use axum::routing::get;
 use common::api::cluster::DOCUMENT;
 use serde_json::Value;
 
-use super::{definitions, documents, users};
+use super::{definitions, documents, previews, users};
 use crate::http::endpoint::{Route, raw_route};
 use crate::http::{
     account, applications, backup_files, backup_tables, backups, buckets, certificates, changes, clocks, cluster,
@@ -36,6 +36,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         applications::endpoints,
         crons::endpoints,
         definitions::endpoints,
+        previews::endpoints,
         documents::endpoints,
         domains::endpoints,
         keep::endpoints,

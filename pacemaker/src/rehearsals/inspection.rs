@@ -18,7 +18,7 @@ use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::rehearsals::RunningRehearsal;
 use pacemaker_core::text::truncate_message;
 use pacemaker_views::instances::one_off::ClientPurpose;
-use pacemaker_views::rehearsals::schema;
+use pacemaker_views::rehearsals::{release_with_statements, schema};
 use serde::de::DeserializeOwned;
 
 use crate::http::Api;
@@ -41,7 +41,9 @@ pub(super) struct Inspection {
 impl Inspection {
     /// Reads the copy before its migration. None in a proof of recovery, or for a reason that is added to the report.
     pub(super) async fn begin(api: &Api, work: &RunningRehearsal, report: &mut Rehearsal) -> Option<Self> {
-        let copy = work.copy_id().filter(|_| work.report.release.is_some())?;
+        let (Some(copy), Some(_)) = (work.copy_id(), work.report.release) else {
+            return None;
+        };
         let inspection = async {
             let before = read_schemas(api, copy, SchemaDepth::Rows).await?;
             let statements = accepted_statements(api, work, copy, &mut report.untried).await?;
@@ -152,7 +154,7 @@ async fn accepted_statements(
 ) -> io::Result<BTreeMap<ServiceName, Vec<RecordedStatement>>> {
     let mut accepted = BTreeMap::new();
     for service in api.replica.read(|state| services_of_kinds(state, copy, &[POSTGRES])) {
-        let release = VersionTarget::new(work.original, work.report.current);
+        let release = api.replica.read(|state| release_with_statements(state, work));
         let recorded = match schemas::recorded_statements(release, &service, &api.context).await {
             Ok(recorded) => recorded,
             Err(error) => {

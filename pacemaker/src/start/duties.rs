@@ -22,7 +22,7 @@ use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
 use crate::duties::proofs::ScheduledProofs;
 use crate::duties::rebalancing::RebalanceDuty;
-use crate::duties::repositories::{AbandonedPreviews, HeldPreviews, OutdatedPreviews, Repositories, RepositoryWatches};
+use crate::duties::repositories::{Repositories, RepositoryWatches, start_preview_duties};
 use crate::duties::runner::Duties;
 use crate::duties::site_restarts::SiteRestarts;
 use crate::duties::spreading::SpreadDuty;
@@ -78,9 +78,7 @@ pub(super) fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &Cance
 
     duties.start(repositories.clone());
     duties.start(RepositoryWatches::new(repositories.clone()));
-    duties.start(OutdatedPreviews(repositories.clone()));
-    duties.start(HeldPreviews(repositories.clone()));
-    duties.start(AbandonedPreviews(repositories));
+    start_preview_duties(&mut duties, &repositories);
 
     start_data_duties(api, &mut duties);
     duties.start(outage_monitor);

@@ -34,6 +34,7 @@ pub mod notifications;
 pub mod packages;
 pub mod plan;
 pub mod plan_builder;
+pub mod previews;
 pub mod problems;
 pub mod procedures;
 pub mod protection;

@@ -23,6 +23,7 @@ use common::api::rehearsals::Rehearsal;
 use common::id::{ApplicationId, InstanceId, JobId};
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode, StartRun};
+use pacemaker_core::lookups::previews::roles::original_of_template;
 use pacemaker_core::lookups::rehearsals::{rehearsal_with_copy, running_rehearsal, running_rehearsals};
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::procedures::rehearsing::checks::check_possible;
@@ -47,9 +48,10 @@ pub fn due_rehearsals(state: &State) -> Vec<JobId> {
     due.map(|work| work.report.job).collect()
 }
 
-/// True for the oldest rehearsal that waits to make its copy, once no other has a copy.
+/// True for the oldest rehearsal that waits to make its copy, once no other has a copy. Pull requests come last.
 pub fn is_next(state: &State, job: JobId) -> bool {
-    let first = running_rehearsals(state).find(|work| work.stage == RehearsalStage::Planning);
+    let waiting = running_rehearsals(state).filter(|work| work.stage == RehearsalStage::Planning);
+    let first = waiting.min_by_key(|work| room::is_for_pull_request(state, work));
     rehearsal_with_copy(state).is_none() && first.is_some_and(|work| work.report.job == job)
 }
 
@@ -85,6 +87,14 @@ pub fn plan(
         data,
         ..work.report.clone()
     })
+}
+
+/// The release whose recorded statements are tried. For a pull request, that is production's, and not the template's.
+pub fn release_with_statements(state: &State, work: &RunningRehearsal) -> VersionTarget {
+    let template = state.applications().get(&work.original);
+    let production = template.and_then(|template| original_of_template(state, template));
+    let live = production.and_then(|production| Some(VersionTarget::new(production.id, production.current?)));
+    live.unwrap_or_else(|| VersionTarget::new(work.original, work.report.current))
 }
 
 /// The one-off command that runs the user's command in the copy's current release.

@@ -161,7 +161,9 @@ pub(crate) fn check_verdict(connection: &Connection, name: &ApplicationName, reh
 
     let mut next = "production is unchanged, and the copy is deleted; fix the cause, and rehearse again".to_owned();
     let names: Vec<String> = rehearsal.names_to_accept().iter().map(|name| shell_word(name)).collect();
-    if let Some(release) = rehearsal.release.filter(|_| !names.is_empty()) {
+    if let Some(release) = rehearsal.release
+        && !names.is_empty()
+    {
         let application = with_workspace(name.as_str(), &connection.workspace);
         let names = names.join(" --accept ");
         next = format!(

@@ -9,7 +9,9 @@ use std::time::Duration;
 use clap::Subcommand;
 use common::api::ProblemCode;
 use common::api::comparison::Consent;
-use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW};
+use common::api::repositories::{
+    DISCONNECT, FETCH, FETCH_PREVIEW, FetchPreview, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW,
+};
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::repository::{FetchError, Keys};
 use common::time::Timestamp;
@@ -35,7 +37,7 @@ pub(crate) enum RepositoryVerb {
         #[command(flatten)]
         credentials: keys::KeyArguments,
     },
-    /// Give previews their own variables and secrets, or a scrubbed copy of the data.
+    /// Choose the variables, the data and the limits of previews.
     Previews(previews::PreviewsArguments),
     /// Show an application's repository, and the outcome of its latest commits.
     Show {
@@ -46,6 +48,9 @@ pub(crate) enum RepositoryVerb {
     Fetch {
         /// The application.
         application: ApplicationName,
+        /// Deploy this pull request instead, also if its preview was removed.
+        #[arg(long, value_name = "NUMBER", conflicts_with = "yes")]
+        pull_request: Option<u64>,
         /// Return immediately instead of waiting.
         #[arg(long)]
         detach: bool,
@@ -74,10 +79,11 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
             let view = fetch_repository_view(connection, id, application).await?;
             connection.print(&view, describe)
         }
-        RepositoryVerb::Fetch { application, detach, yes } => {
+        RepositoryVerb::Fetch { application, pull_request, detach, yes } => {
             let consent = if *yes { Consent::AnyWarning } else { Consent::Missing };
             let id = connection.application(application).await?.id;
-            fetch(connection, ApplicationRef { id, name: application }, &consent, *detach).await
+            let source = pull_request.map_or(FetchSource::Branch(consent), FetchSource::PullRequest);
+            fetch(connection, ApplicationRef { id, name: application }, &source, *detach).await
         }
         RepositoryVerb::Disconnect { application } => {
             let id = connection.application(application).await?.id;
@@ -139,9 +145,14 @@ fn describe(view: &RepositoryView) -> String {
         text += &format!("requires pass  {}\n", if view.requires_pass { "yes" } else { "no" });
     }
     text.extend(view.not_live.iter().map(|reason| format!("not live       {reason}\n")));
-    for waiting in &view.waiting {
-        text += &format!("under way      {waiting}\n");
+    text.extend(view.previews.as_ref().map(previews::describe_settings));
+    for source in &view.waiting {
+        text += &match view.waits_for.get(source) {
+            Some(reason) => format!("waiting        {source}, for {reason}\n"),
+            None => format!("under way      {source}\n"),
+        };
     }
+    text.extend(view.previews.as_ref().map(previews::describe_pull_requests));
 
     if view.fetches.is_empty() {
         return text;
@@ -155,7 +166,7 @@ fn describe(view: &RepositoryView) -> String {
             source.clone(),
             ago(*ended),
             fetched.revision.as_ref().map(ToString::to_string).unwrap_or_default(),
-            failure.or(version).unwrap_or_default(),
+            failure.or(version).or_else(|| fetch.is_skipped().then(|| "no preview".to_owned())).unwrap_or_default(),
             fetched.url.clone().unwrap_or_default(),
         ]
     });
@@ -178,17 +189,48 @@ fn command_error(fetch: FetchError, action: &str) -> CommandError {
     error
 }
 
+/// The thing whose newest commit is deployed.
+enum FetchSource {
+    /// The deployed branch, with the user's consent to its warnings.
+    Branch(Consent),
+    PullRequest(u64),
+}
+
+impl FetchSource {
+    /// Its name in the lists of a repository.
+    fn name_in(&self, view: &RepositoryView) -> String {
+        match self {
+            Self::Branch(_) => view.branch.clone().unwrap_or_else(|| MAIN_BRANCH.to_owned()),
+            Self::PullRequest(number) => format!("#{number}"),
+        }
+    }
+
+    /// Its latest result.
+    fn last_fetch<'a>(&self, view: &'a RepositoryView) -> Option<&'a FetchView> {
+        let name = self.name_in(view);
+        view.fetches.iter().rev().find(|fetch| fetch.source == name)
+    }
+}
+
 /// Deploys the newest commit, and shows the progress.
 async fn fetch(
     connection: &Connection,
     ApplicationRef { id, name }: ApplicationRef<'_>,
-    consent: &Consent,
+    source: &FetchSource,
     is_detached: bool,
 ) -> CommandResult {
-    let action = format!("deploy `{name}` from its repository");
-    let before = last_fetch(&fetch_repository_view(connection, id, name).await?).map(|fetch| fetch.ended);
-    let key = idempotency_key()?;
-    connection.client.change_with_consent(&FETCH, id, &(), &key, consent).await.map_err(connection.failed(&action))?;
+    let action = fetch_action(name);
+    let before = source.last_fetch(&fetch_repository_view(connection, id, name).await?).map(|fetch| fetch.ended);
+    match source {
+        FetchSource::Branch(consent) => {
+            let key = idempotency_key()?;
+            let sent = connection.client.change_with_consent(&FETCH, id, &(), &key, consent).await;
+            sent.map_err(connection.failed(&action))?;
+        }
+        &FetchSource::PullRequest(pull_request) => {
+            connection.change(&FETCH_PREVIEW, id, &FetchPreview { pull_request }, &action).await?;
+        }
+    }
     if is_detached {
         let line =
             format!("`pm repository show {}` shows the result.", with_workspace(name.as_str(), &connection.workspace));
@@ -197,7 +239,7 @@ async fn fetch(
     }
 
     connection.progress.spin("fetching");
-    let outcome = wait_for_outcome(connection, ApplicationRef { id, name }, before, &action).await;
+    let outcome = wait_for_outcome(connection, ApplicationRef { id, name }, source, before).await;
     connection.progress.clear();
     let outcome = outcome?;
     if let Some(error) = outcome.error() {
@@ -206,6 +248,9 @@ async fn fetch(
 
     connection.print(&outcome, |outcome| {
         let fetched = &outcome.fetched;
+        if outcome.is_skipped() {
+            return format!("{} has no preview, because it does not change the folder of `{name}`.", outcome.source);
+        }
         let version = fetched.version.map(|version| version.to_string());
         let commit = fetched.revision.as_ref().map(ToString::to_string);
         let url = fetched.url.as_ref().map(|url| format!("{url}\n"));
@@ -218,33 +263,30 @@ async fn fetch(
     })
 }
 
-/// The source in the list of fetches that means the deployed branch, as opposed to a pull request.
-fn branch_of(view: &RepositoryView) -> String {
-    view.branch.clone().unwrap_or_else(|| MAIN_BRANCH.to_owned())
-}
-
-/// The latest result of the deployed branch.
-fn last_fetch(view: &RepositoryView) -> Option<&FetchView> {
-    let branch = branch_of(view);
-    view.fetches.iter().rev().find(|fetch| fetch.source == branch)
+fn fetch_action(name: &ApplicationName) -> String {
+    format!("deploy `{name}` from its repository")
 }
 
 /// Waits for a result that is newer than `before`, and follows the jobs until then.
 async fn wait_for_outcome(
     connection: &Connection,
     ApplicationRef { id, name }: ApplicationRef<'_>,
+    source: &FetchSource,
     before: Option<Timestamp>,
-    action: &str,
 ) -> CommandResult<FetchView> {
+    let action = &fetch_action(name);
     let mut ticker = host::ticker(POLL_INTERVAL);
     let mut followed_job: Option<JobId> = None;
 
     loop {
         ticker.tick().await;
         let view = fetch_repository_view(connection, id, name).await?;
-        let is_done = !view.waiting.contains(&branch_of(&view));
-        if let Some(outcome) = last_fetch(&view).filter(|fetch| is_done && Some(fetch.ended) > before) {
+        let is_done = !view.waiting.contains(&source.name_in(&view));
+        if let Some(outcome) = source.last_fetch(&view).filter(|fetch| is_done && Some(fetch.ended) > before) {
             return Ok(outcome.clone());
+        }
+        if matches!(source, FetchSource::PullRequest(_)) {
+            continue;
         }
 
         // If this fails, the job's progress is not shown yet. The next round asks again.

@@ -1,5 +1,6 @@
 //! The source of a deployment: a directory, an archive, or a repository, which is fetched first.
 
+mod changes;
 mod compose_file;
 mod credentials;
 mod folder;

@@ -291,7 +291,6 @@ fn add_process(background: &BackgroundProgram, name: &str, draft: &mut Draft) {
         process.env.clone_from(&web.env);
         process.language.clone_from(&web.language);
     }
-    process.skip_in_previews();
 
     if background.role == BackgroundRole::Scheduler {
         process.keys.insert("exclusive", true.into());
@@ -335,7 +334,6 @@ fn add_cron(background: &BackgroundProgram, draft: &mut Draft) {
     // Each run is for another minute. Without overlaps, the tasks that are due during a long task would be skipped.
     let keys = Keys::from([("name", name.into()), ("overlap", "allow".into()), ("timeout", SCHEDULER_TIMEOUT.into())]);
     web.crons.push(Cron { keys, ..Cron::new("* * * * *", CronAction::Program(command.clone()), place) });
-    web.skip_in_previews();
     draft.explain(place, format!("the cron `{name}` runs `{command}` every minute, for up to {SCHEDULER_TIMEOUT}"));
 }
 

@@ -82,7 +82,5 @@ fn add_crons(_source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         && !crons.is_empty()
     {
         web.crons.extend(crons);
-        // Vercel does not run them in previews either.
-        web.skip_in_previews();
     }
 }

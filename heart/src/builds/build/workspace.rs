@@ -29,14 +29,13 @@ use rustix::fs::{OFlags, renameat};
 use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, Shared, apt, blocking};
+use crate::builds::cache::SPARES;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::removal::discard;
 use crate::sandbox::{Files, Mount, PLATFORM, open_below};
 
 /// The variable that tells `cached.sh` where the workspace is.
 const VARIABLE: &str = "PM_BUILD_WORKSPACE";
-/// The directory with the spares, in the workspace and in the cache.
-const SPARES: &str = "spare";
 const CLAIMS: &str = "claimed";
 /// The most directories that a build hands on. A repository with many applications has a few for each of them.
 const CLAIMS_MAX: usize = 1000;

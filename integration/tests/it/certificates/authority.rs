@@ -29,7 +29,7 @@ echo subjectAltName=IP:127.0.0.1 > extensions
 openssl x509 -req -in request -CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -extfile extensions -out cert.pem
 ";
 
-pub(super) struct Authority {
+pub(crate) struct Authority {
     directory: TempDir,
     ports: PortRange,
     /// The ports at which the cluster asks for certificates, and at which the authority looks for hostnames.
@@ -50,6 +50,20 @@ impl Authority {
 
     /// Starts an authority with the proxies of `front.py` in front of it and in front of the router.
     pub(super) async fn start_with_proxies(cluster: &DevProcess) -> Result<Self> {
+        Self::start_behind_proxies(cluster, "hints").await
+    }
+
+    /// Starts an authority behind a proxy that applies the limits of Let's Encrypt.
+    pub(crate) async fn start_with_limits(cluster: &DevProcess) -> Result<Self> {
+        Self::start_behind_proxies(cluster, "limits").await
+    }
+
+    /// The names in each order that has passed the proxy with the limits, separated by spaces.
+    pub(crate) fn orders(&self) -> Result<Vec<String>> {
+        Ok(fs::read_to_string(self.directory.path().join("orders"))?.lines().map(str::to_owned).collect())
+    }
+
+    async fn start_behind_proxies(cluster: &DevProcess, mode: &str) -> Result<Self> {
         let ports = PortRange::take()?;
         let [acme, .., last] = first_four(&ports);
         let public = [last + 1, last + 2];
@@ -61,7 +75,7 @@ impl Authority {
         authority.processes.push(run(
             dir,
             "python3",
-            &[&["front.py"][..], &arguments.each_ref().map(String::as_str)].concat(),
+            &[&["front.py", mode][..], &arguments.each_ref().map(String::as_str)].concat(),
         )?);
 
         let is_listening = || async { tokio::net::TcpStream::connect(("127.0.0.1", public[0])).await.ok() };
@@ -122,7 +136,7 @@ impl Authority {
     }
 
     /// Configures the cluster to get its certificates from this authority.
-    pub(super) async fn is_used_by(&self, cluster: &DevProcess) -> Result<()> {
+    pub(crate) async fn is_used_by(&self, cluster: &DevProcess) -> Result<()> {
         let [acme, router] = self.public;
         let directory = format!("https://127.0.0.1:{acme}/dir");
         let roots = self.directory.path().join("ca.pem").display().to_string();
@@ -132,7 +146,7 @@ impl Authority {
     }
 
     /// The root certificate that browsers would have to trust.
-    pub(super) async fn root(&self) -> Result<String> {
+    pub(crate) async fn root(&self) -> Result<String> {
         let [_, management, ..] = first_four(&self.ports);
         let ca_pem = fs::read(self.directory.path().join("ca.pem"))?;
         let client =

@@ -1,6 +1,9 @@
-"""Two proxies for what pebble cannot do alone. Arguments: the ports of pebble, its proxy, the router, and its proxy.
+"""Two proxies for what pebble cannot do alone.
 
-The one before pebble adds renewal information, which asks to renew at once, and limits the hostname `limited`.
+The arguments are a mode, and the ports of pebble, its proxy, the router, and its proxy.
+
+In the mode `hints`, the one before pebble adds renewal information, which asks to renew at once, and limits the
+hostname `limited`. In the mode `limits`, it applies the weekly limits of Let's Encrypt, and writes down each order.
 The one before the router redirects each request once, like a CDN that insists on HTTPS.
 """
 import base64
@@ -11,7 +14,18 @@ import ssl
 import sys
 import threading
 
-PEBBLE, PEBBLE_FRONT, ROUTER, ROUTER_FRONT = map(int, sys.argv[1:])
+PEBBLE, PEBBLE_FRONT, ROUTER, ROUTER_FRONT = map(int, sys.argv[2:])
+MODE = sys.argv[1]
+ORDERS = []
+
+
+def exceeds_limits(payload: bytes) -> bool:
+    """Counts an order: a domain gets 50 certificates, the same names get five, and each has at most 100 names."""
+    names = sorted(identifier["value"] for identifier in json.loads(payload)["identifiers"])
+    ORDERS.append(names)
+    with open("orders", "a") as log:
+        print(*names, file=log)
+    return len(ORDERS) > 50 or ORDERS.count(names) > 5 or len(names) > 100
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
@@ -46,13 +60,13 @@ class BeforePebble(Proxy):
         if self.path.startswith("/renewal/"):
             window = {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}
             return self.reply(200, [("Retry-After", "21600")], json.dumps({"suggestedWindow": window}).encode())
-        if b"limited." in payload:
+        if b"limited." in payload or (MODE == "limits" and b'"identifiers"' in payload and exceeds_limits(payload)):
             problem = {"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many", "status": 429}
             return self.reply(429, [("Retry-After", "600")], json.dumps(problem).encode())
         trust = ssl.create_default_context(cafile="ca.pem")
         trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
         status, headers, body = self.forward(http.client.HTTPSConnection("127.0.0.1", PEBBLE, context=trust), sent)
-        if self.path == "/dir":
+        if self.path == "/dir" and MODE == "hints":
             body = json.dumps({**json.loads(body), "renewalInfo": f"https://127.0.0.1:{PEBBLE_FRONT}/renewal"}).encode()
         self.reply(status, headers, body)
 

@@ -169,7 +169,7 @@ async fn preview_gets_statistics_of_its_own_rows_only() -> Result<()> {
         CREATE SCHEMA pm_overwritten; CREATE TABLE pm_overwritten.rows AS SELECT 'ada' AS data;";
     pm_line(&dev, &format!("service shell shop db <<< {fill}")).await?;
 
-    preview_with_data(&dev, &forge, "true").await?;
+    preview_with_data(&dev, &forge, "true", "").await?;
 
     let query =
         "SELECT format('<%s>', string_agg(most_common_vals::text, ' ')) FROM pg_stats WHERE schemaname = 'public';";

@@ -156,7 +156,7 @@ async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
 async fn preview(shop: &Driver<'_>, forge: &Forge) -> Result<()> {
     forge.push("main", "the shop").await?;
 
-    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed").await?;
+    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed", "db").await?;
 
     assert_eq!(state(shop, PREVIEW, ["order", "kept"]).await?, ["scrubbed", "photo"]);
     assert_eq!(state(shop, DOMAIN, ["order", "token"]).await?, ["42", "hidden-second"]);

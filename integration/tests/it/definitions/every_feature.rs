@@ -177,7 +177,7 @@ async fn preview(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
     }
     forge.push("main", "the shop").await?;
 
-    preview_with_data(shop.dev, &forge, "printf scrubbed > uploads/photo").await?;
+    preview_with_data(shop.dev, &forge, "printf scrubbed > uploads/photo", "uploads").await?;
 
     let state = visit(shop, PREVIEW, "/state").await?;
     assert_eq!([&state["order"], &state["kept"]], ["42", "scrubbed"]);

@@ -19,16 +19,16 @@ use crate::support::{body, deploy, http_client, pm_line};
 const PASSWORD: &str = "password-of-ada";
 /// The file in which Gitea logs each request.
 const LOG: &str = "gitea.log";
-const REPOSITORY: &str = "/repos/ada/shop";
+pub(super) const REPOSITORY: &str = "/repos/ada/shop";
 
-struct Gitea {
+pub(super) struct Gitea {
     url: String,
     _server: Child,
 }
 
 impl Gitea {
     /// Starts Gitea with the private repository `ada/shop`. Its webhooks go to the router, whatever their hostname.
-    async fn start(dev: &DevProcess) -> Result<Self> {
+    pub(super) async fn start(dev: &DevProcess) -> Result<Self> {
         let home = dev.directory().join("gitea");
         let router = dev.router()?;
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
@@ -36,7 +36,7 @@ impl Gitea {
             "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\n\
              DISABLE_SSH = true\n\
              [database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n\
-             [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *\n"
+             [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *.localhost,*.test\n"
         );
         fs::create_dir_all(home.join("custom/conf"))?;
         fs::write(home.join("custom/conf/app.ini"), settings)?;
@@ -71,7 +71,7 @@ impl Gitea {
         Ok(forge)
     }
 
-    async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+    pub(super) async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let request = http_client().build()?.request(method.parse()?, format!("{}/api/v1{path}", self.url));
         let response = request.basic_auth("ada", Some(PASSWORD)).json(body).send().await?.error_for_status()?;
         // A response without a JSON body becomes `null`.
@@ -83,14 +83,56 @@ impl Gitea {
         self.push_file("index.html", text).await
     }
 
-    async fn push_file(&self, name: &str, text: &str) -> Result<String> {
+    pub(super) async fn push_file(&self, name: &str, text: &str) -> Result<String> {
+        self.commit(name, text, json!({ "branch": "main" })).await
+    }
+
+    /// Commits a file to the branch of a pull request that `open` has made.
+    pub(super) async fn push_to(&self, branch: &str, name: &str, text: &str) -> Result<String> {
+        self.commit(name, text, json!({ "branch": branch })).await
+    }
+
+    async fn commit(&self, name: &str, text: &str, mut body: Value) -> Result<String> {
         let path = format!("{REPOSITORY}/contents/{name}");
         // The request fails if the file is new.
-        let old_file = self.send("GET", &path, &Value::Null).await.unwrap_or_default();
+        let on_branch = format!("{path}?ref={}", body["branch"].as_str().unwrap_or_default());
+        let old_file = self.send("GET", &on_branch, &Value::Null).await.unwrap_or_default();
         let method = if old_file["sha"].is_null() { "POST" } else { "PUT" };
-        let pushed =
-            self.send(method, &path, &json!({ "content": STANDARD.encode(text), "sha": old_file["sha"] })).await?;
+
+        body["content"] = STANDARD.encode(text).into();
+        body["sha"] = old_file["sha"].clone();
+        let pushed = self.send(method, &path, &body).await?;
         Ok(pushed["commit"]["sha"].as_str().context("it names the commit")?.to_owned())
+    }
+
+    /// Opens a pull request from a new branch that changes one file, and returns its number.
+    pub(super) async fn open(&self, branch: &str, name: &str, text: &str) -> Result<u64> {
+        self.commit(name, text, json!({ "branch": "main", "new_branch": branch })).await?;
+        let request = json!({ "head": branch, "base": "main", "title": branch });
+        let opened = self.send("POST", &format!("{REPOSITORY}/pulls"), &request).await?;
+        opened["number"].as_u64().context("it has a number")
+    }
+
+    pub(super) async fn close(&self, number: u64) -> Result<()> {
+        self.send("PATCH", &format!("{REPOSITORY}/pulls/{number}"), &json!({ "state": "closed" })).await.map(drop)
+    }
+
+    /// Waits until the only comment on a pull request has a text, and returns it.
+    pub(super) async fn comment_with(&self, number: u64, text: &str) -> Result<String> {
+        let path = format!("{REPOSITORY}/issues/{number}/comments");
+        let condition = format!("the comment on #{number} says {text}");
+        let found = eventually(&condition, || async {
+            let comments: Vec<Value> =
+                serde_json::from_value(self.send("GET", &path, &Value::Null).await.ok()?).ok()?;
+            comments.last()?["body"].as_str()?.contains(text).then_some(comments)
+        });
+
+        let comments = match found.await {
+            Ok(comments) => comments,
+            Err(error) => return Err(error.context(self.send("GET", &path, &Value::Null).await?)),
+        };
+        ensure!(comments.len() == 1, "{comments:?}");
+        Ok(comments[0]["body"].as_str().unwrap_or_default().to_owned())
     }
 
     async fn set_status(&self, commit: &str, context: &str, state: &str) -> Result<()> {
@@ -98,23 +140,25 @@ impl Gitea {
         self.send("POST", &format!("{REPOSITORY}/statuses/{commit}"), &status).await.map(drop)
     }
 
-    async fn hooks(&self) -> Result<Vec<Value>> {
+    pub(super) async fn hooks(&self) -> Result<Vec<Value>> {
         Ok(serde_json::from_value(self.send("GET", &format!("{REPOSITORY}/hooks"), &Value::Null).await?)?)
     }
 
     /// Connects `shop` with a new token, which has this name.
-    async fn connect(&self, dev: &DevProcess, token: &str, option: &str) -> Result<String> {
-        let token =
-            self.send("POST", "/users/ada/tokens", &json!({ "name": token, "scopes": ["write:repository"] })).await?;
+    pub(super) async fn connect(&self, dev: &DevProcess, token: &str, options: &str) -> Result<String> {
+        let token = self
+            .send("POST", "/users/ada/tokens", &json!({ "name": token, "scopes": ["write:repository", "write:issue"] }))
+            .await?;
         let url = format!("{}/ada/shop.git", self.url);
-        let arguments = ["repository", "connect", "shop", &url, "--user", "ada", option];
+        let mut arguments = vec!["repository", "connect", "shop", &url, "--user", "ada"];
+        arguments.extend(options.split(' '));
         let config = dev.config_home();
         let secret = token["sha1"].as_str().context("it has a secret")?;
         Ok(PmOutput::with_input(&config, &arguments, secret).await?.success()?.stdout)
     }
 }
 
-async fn start() -> Result<(DevProcess, Gitea)> {
+pub(super) async fn start() -> Result<(DevProcess, Gitea)> {
     require(&[need::GITEA]);
     let intervals = "repository_poll=1000,repository_checks=1000";
     let dev = DevProcess::start_with(DevOptions { intervals, ..DevOptions::default() }).await?;
@@ -213,6 +257,30 @@ async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> R
     eventually("the cluster has polled twice", || async { (requests("/info/refs").ok()? >= polls + 4).then_some(()) })
         .await?;
     assert!(checks > 0 && requests("/status?")? == checks);
+    dev.mark_passed();
+    Ok(())
+}
+
+/// G9
+#[tokio::test]
+async fn pull_request_gets_a_preview_only_once_it_touches_the_folder() -> Result<()> {
+    let (dev, gitea) = start().await?;
+    gitea.push_file("site/index.html", "main").await?;
+    gitea.connect(&dev, "first", "--pull-requests --public-previews --dir=site").await?;
+    let number = gitea.open("notes", "notes/plan.md", "one").await?;
+    wait_for_reason(&dev, "does not change the folder").await?;
+
+    // The folder now differs from that of the main branch, but not because of the pull request.
+    gitea.push_file("site/index.html", "newer").await?;
+    gitea.push_to("notes", "notes/plan.md", "two").await?;
+    wait_for_body(&dev, "newer").await?;
+    let fetched = pm_line(&dev, &format!("repository fetch shop --pull-request {number}")).await?.stdout;
+    assert!(fetched.contains("has no preview"), "{fetched}");
+    assert!(!pm_line(&dev, "workspace list").await?.stdout.contains("shop-pr-"));
+
+    gitea.push_to("notes", "site/about.html", "about").await?;
+    gitea.comment_with(number, "runs at http://p1.previews.localhost").await?;
+    assert_eq!(dev.get("p1.previews.localhost", "/about.html").await?.body, b"about");
     dev.mark_passed();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A preview that would get production's address of an outside database.
+//! A preview whose repository has production's address of an outside database.
 
 use std::fs;
 
@@ -6,6 +6,7 @@ use anyhow::Result;
 use integration::{DevProcess, eventually};
 
 use super::{Forge, connect, pull_request_event};
+use crate::sources::MANIFEST;
 use crate::support::pm_line;
 
 const PREVIEW: &str = "web.shop.shop-pr-7.localhost";
@@ -15,7 +16,9 @@ const ADVICE: &str = "`pm repository previews shop PLACE`";
 async fn preview_waits_for_its_own_database_and_is_then_deployed() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    pm_line(&dev, "workspace set default --secret PLACE <<< postgres://shop:live-secret@live.invalid/shop").await?;
+    let manifest = MANIFEST.replace("- name: web\n", "- name: web\n    env: {PLACE: 'postgres://live.invalid/shop'}\n");
+    fs::write(forge.work_tree().join("manifest.yml"), manifest)?;
+    forge.push("main", "with a database").await?;
     let hook = connect(&dev, &forge, &["--pull-requests", "--public-previews"]).await?;
     forge.push("idea", "an idea").await?;
 
@@ -28,7 +31,7 @@ async fn preview_waits_for_its_own_database_and_is_then_deployed() -> Result<()>
 
     let statuses = fs::read_to_string(forge.directory.join("statuses"))?;
     for text in [&shown, &statuses] {
-        assert!(text.contains(ADVICE) && !text.contains("live-secret"), "{text}");
+        assert!(text.contains(ADVICE) && !text.contains("live.invalid"), "{text}");
     }
     assert_eq!(dev.get(PREVIEW, "/").await?.status, 404);
 

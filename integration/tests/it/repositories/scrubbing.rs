@@ -5,9 +5,10 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, PmOutput, eventually, pm_program};
 use serde_json::Value;
+use testing::require;
 use tokio::process::Command;
 
-use super::{Forge, Hook, connect, pull_request_event};
+use super::{AIR_GAP, Forge, Hook, connect, pull_request_event};
 use crate::sources::MANIFEST;
 use crate::support::{http_client, pm_line};
 
@@ -15,6 +16,7 @@ const PREVIEW: &str = "web.shop.shop-pr-7.localhost";
 
 /// A shop with a customer in a kept path, and a branch that disables the scrubbing script.
 async fn shop(dev: &DevProcess, script: &str) -> Result<(Forge, Hook)> {
+    require(&AIR_GAP);
     let forge = Forge::start(dev).await?;
     let work = forge.work_tree();
     let manifest = MANIFEST.replace("name: shop\n", "name: shop\n  keep: [uploads]\n");
@@ -26,7 +28,7 @@ async fn shop(dev: &DevProcess, script: &str) -> Result<(Forge, Hook)> {
     let hook = connect(dev, &forge, &["--pull-requests"]).await?;
     let store = "echo 1,ada > uploads/customers";
     dev.pm(&["run", "shop", "--", "sh", "-c", store]).await?.success()?;
-    dev.pm(&["repository", "previews", "shop", "--scrub", "sh scrub.sh"]).await?.success()?;
+    dev.pm(&["repository", "previews", "shop", "--scrub", "sh scrub.sh", "--files", "uploads"]).await?.success()?;
 
     fs::write(work.join("scrub.sh"), "true")?;
     forge.push("idea", "an idea").await?;
@@ -78,7 +80,8 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
     eventually("the failure is reported, and the copy is deleted", || async {
         let repository = pm_line(&dev, "repository show shop").await.ok()?.stdout;
         let workspaces = pm_line(&dev, "workspace list").await.ok()?.stdout;
-        (repository.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
+        let is_reported = repository.contains("copy and scrub") && repository.contains("could not be prepared");
+        (is_reported && !workspaces.contains("shop-scrub-")).then_some(())
     })
     .await?;
     assert_eq!(dev.get(PREVIEW, "/").await?.status, 404);

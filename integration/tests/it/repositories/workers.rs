@@ -9,7 +9,6 @@ use integration::{DevProcess, eventually};
 use testing::{need, require};
 
 use super::{Forge, connect, pull_request_event, wait_for_body, wait_for_preview};
-use crate::needs::assert_has;
 use crate::support::pm_line;
 
 const PREVIEW: &str = "shop-pr-7";
@@ -52,7 +51,7 @@ async fn types_with_instances(dev: &DevProcess, workspace: &str) -> Result<Vec<S
 
 /// H3
 #[tokio::test]
-async fn inferred_worker_runs_tasks_and_a_preview_starts_none_until_it_is_scaled() -> Result<()> {
+async fn inferred_worker_runs_tasks_and_a_preview_has_a_worker_and_a_queue_of_its_own() -> Result<()> {
     require(&[need::VENV, need::REDIS, need::CELERY]);
     let dev = DevProcess::start().await?;
     let forge = celery_project(&dev).await?;
@@ -68,15 +67,10 @@ async fn inferred_worker_runs_tasks_and_a_preview_starts_none_until_it_is_scaled
     forge.push("idea", "an idea").await?;
     hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
     wait_for_preview(&dev).await?;
-    let waiting_task = enqueue(&dev, PREVIEW).await?;
 
-    let status = pm_line(&dev, &format!("--workspace {PREVIEW} status shop")).await?.stdout;
-    assert_has(&status, &["`worker` has no instances", "`scheduler` has no instances"]);
-    assert_eq!(types_with_instances(&dev, PREVIEW).await?, ["web"]);
-    assert!(!waiting_task.exists(), "the worker of production has taken a task of the preview");
-
-    pm_line(&dev, &format!("--workspace {PREVIEW} scale shop worker=1")).await?;
-    wait_for_task(&waiting_task).await?;
+    assert_eq!(types_with_instances(&dev, PREVIEW).await?, ["web", "worker", "scheduler"]);
+    pm_line(&dev, "stop shop").await?;
+    wait_for_task(&enqueue(&dev, PREVIEW).await?).await?;
     dev.mark_passed();
     Ok(())
 }

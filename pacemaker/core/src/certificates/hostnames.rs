@@ -2,6 +2,8 @@
 
 use common::time::{Span, Timestamp};
 
+use crate::certificates::previews;
+use crate::lookups::previews::original_of;
 use crate::records::applications::Application;
 use crate::records::certificates::{Authority, KnownCertificate, Origin};
 use crate::routes::hostnames::{current_hostnames, type_hostnames};
@@ -15,16 +17,31 @@ pub const WEEK: Span = Span::seconds(7 * 24 * 3600);
 pub fn certified_hostnames_of(state: &State, application: &Application) -> impl Iterator<Item = String> {
     // The copy of a rehearsal has no routes, and would use up the authority's rate limit.
     let routed = if application.copy_of.is_none() { application.current_version() } else { None };
-    routed.into_iter().flat_map(|version| {
+    let hostnames = routed.into_iter().flat_map(|version| {
         version
             .types()
             .filter(|spec| spec.is_public())
             .flat_map(|spec| current_hostnames(state, application, version, spec))
-    })
+    });
+
+    let shares_certificates = previews::are_shared(state) && original_of(state, application).is_some();
+    hostnames.filter(move |name| !shares_certificates || needs_own_certificate(state, application, name))
+}
+
+/// True for a domain that a user has added to a preview, and for a long hostname that has had a certificate before.
+fn needs_own_certificate(state: &State, preview: &Application, name: &str) -> bool {
+    if previews::is_for_previews(state, name) {
+        return false;
+    }
+    preview.domains.keys().any(|domain| domain.as_str() == name) || state.certificates.signed_for(name).is_some()
 }
 
 /// True for a hostname that people use, which therefore gets a certificate.
 pub fn is_certified(state: &State, name: &str) -> bool {
+    if previews::are_shared(state) && previews::is_for_previews(state, name) {
+        return previews::needed_orders(state).contains(name);
+    }
+
     match state.claims.get(name).and_then(|owner| state.applications.get(owner)) {
         Some(owner) => certified_hostnames_of(state, owner).any(|hostname| hostname == name),
         None => api_hostnames(state).any(|api| api == name),

@@ -5,6 +5,7 @@
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,11 @@ pub struct DecideCrons {
 }
 
 impl LogCommand for DecideCrons {
+    fn needs(&self) -> Option<Feature> {
+        let is_new = |decision| matches!(decision, &CronDecision::Skip { reason: SkipReason::Asleep, .. });
+        self.decisions.iter().any(is_new).then_some(Feature::SafePreviews)
+    }
+
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
@@ -147,6 +153,7 @@ fn skip(change: &mut Transition<'_>, at: Timestamp, slot: Slot<'_>, reason: Skip
         SkipReason::NoRoom => NO_CAPACITY,
         SkipReason::Overlap => "not run: the run before it was still going on, or its lost request may have been",
         SkipReason::NoCurrentVersion => "not run: no release was current",
+        SkipReason::Asleep => "not run: the preview was asleep",
     };
 
     if mark_decided(change, at, slot, slot.scheduled) {

@@ -9,6 +9,7 @@ use common::application::image::ImageSource;
 use common::application::{InstanceTypeSpec, Program, VersionSpec};
 use common::id::{ApplicationName, WorkspaceStub};
 use common::manifest::overrides::parse_service_setting;
+use common::previews::PreviewOptions;
 use common::revision::Revision;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -132,6 +133,7 @@ impl Facts {
         facts.add_all(Part::Repository, repository.iter().map(|settings| (&settings.url, settings)));
         facts.add_all(Part::Previews, &previews.variables);
         facts.add_all(Part::Previews, previews.scrub.iter().map(|command| ("scrubbing command", command)));
+        facts.add_preview_options(&previews.options);
 
         let state = stopped.map_or("running", Stopped::describe);
         facts.show(Part::State, [("", state)]);
@@ -168,6 +170,15 @@ impl Facts {
         facts.show(Part::Repository, repository.requires_pass.then_some(("require-pass", "on")));
         facts.add(Part::Repository, "credentials", &repository.secrets);
         facts
+    }
+
+    fn add_preview_options(&mut self, PreviewOptions { shared, files, seed, limit, expiry, sleep }: &PreviewOptions) {
+        self.add_all(Part::Previews, shared.iter().map(|name| (format!("production's {name}"), ())));
+        self.add_all(Part::Previews, files.iter().map(|path| (format!("files in {path}"), ())));
+        self.add_all(Part::Previews, seed.iter().map(|command| ("seeding command", command)));
+        self.show(Part::Previews, limit.map(|limit| ("limit", limit.to_string())));
+        self.show(Part::Previews, expiry.map(|time| ("expiry", time.to_string())));
+        self.show(Part::Previews, sleep.map(|time| ("sleep", time.to_string())));
     }
 
     fn add_access(

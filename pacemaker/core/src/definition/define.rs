@@ -81,6 +81,11 @@ impl LogCommand for Define {
         if self.wanted.types().any(|spec| !spec.public_files.is_empty()) {
             return Some(Feature::PublicFiles);
         }
+        let is_for_templates =
+            matches!(self.operation, Operation::Transfer(DataSource::Scrubbed(_) | DataSource::Template(_)));
+        if is_for_templates || self.wanted.previews.options != self.before.previews.options {
+            return Some(Feature::SafePreviews);
+        }
         self.undeletes.is_some().then_some(Feature::CompleteUndeletes)
     }
 
@@ -180,6 +185,8 @@ impl Define {
             Operation::Follow(_) => "followed its original".to_owned(),
             Operation::Transfer(DataSource::Published(_)) => "published it from another workspace".to_owned(),
             Operation::Transfer(DataSource::Previewed(_)) => "copied the data of its original".to_owned(),
+            Operation::Transfer(DataSource::Scrubbed(_)) => "loaded the scrubbed data".to_owned(),
+            Operation::Transfer(DataSource::Template(_)) => "cloned the data of a template".to_owned(),
             Operation::Transfer(DataSource::FinalBackups) => UNDELETE_DESCRIPTION.to_owned(),
         }
     }

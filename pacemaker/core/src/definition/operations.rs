@@ -11,7 +11,7 @@ use crate::definition::variable_name;
 use crate::records::definitions::{Definition, Previews, Variables};
 use crate::records::rules::AccessRules;
 
-/// The definition that previews get from their original.
+/// The parts of a definition that suit a copy. They still have the secrets, which the leader removes for previews.
 #[must_use]
 pub fn previewed(definition: Definition) -> Definition {
     let is_private = definition.repository.is_some_and(|repository| repository.has_private_previews);

@@ -1,7 +1,7 @@
-//! Records what a preview has taken from its original, and begins and ends the scrubbing of its copy of the data.
+//! Records what a preview has taken from its original, and begins and ends the scrubbing of a copy of the data.
 //!
-//! The copy is made for a release with the original's code, in which the scrubbing command runs. The branch is deployed
-//! over that release, so its release commands migrate realistic data.
+//! The copy is made for a release with the original's code, in which the scrubbing command runs. It has no way out, and
+//! is deleted once a template has its data.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use crate::records::definitions::Definition;
 use crate::records::outcome::Rejection;
 use crate::transition::Transition;
 
-/// The time limit of a scrubbing command, which may rewrite large tables.
-const SCRUB_TIMEOUT: Span = Span::seconds(3600);
+/// The time limit of a scrubbing or seeding command, which may write large tables.
+pub const DATA_COMMAND_TIMEOUT: Span = Span::seconds(3600);
 
 pub(super) fn record_followed(change: &mut Transition<'_>, id: ApplicationId, original: Definition) {
     if let Some(application) = change.application(id) {
@@ -41,7 +41,7 @@ pub(crate) fn begin_scrubbing(
         version.spec.release = Some(ReleaseSpec {
             script: ShellScript { commands: vec![command] },
             instance_type: release_type(version).map(|spec| spec.name.clone()),
-            timeout: SCRUB_TIMEOUT,
+            timeout: DATA_COMMAND_TIMEOUT,
             env: BTreeMap::new(),
         });
     }
@@ -52,13 +52,16 @@ pub(crate) fn begin_scrubbing(
     Ok(())
 }
 
-/// Lets a preview run if the release command that has just succeeded was its scrubbing command.
+/// Lets the data of a copy leave it, if the release command that has just succeeded was its scrubbing command.
 pub(crate) fn end_scrubbing(change: &mut Transition<'_>, VersionTarget { application: id, version }: VersionTarget) {
     let is_scrubbing = change.state.applications.get(&id).is_some_and(|application| {
         application.stopped == Some(Stopped::Unscrubbed) && application.current == Some(version)
     });
     if is_scrubbing {
-        stopping::set_stopped(change, id, None);
+        // Before protocol version 8, the copy became the preview itself.
+        let is_sealed =
+            change.state.applications.get(&id).is_some_and(|copy| copy.is_air_gapped && copy.copy_of.is_none());
+        stopping::set_stopped(change, id, is_sealed.then_some(Stopped::All));
         // The scrubbing command must not run again with other settings.
         if let Some(version) = change.version(id, version) {
             version.spec.release = None;

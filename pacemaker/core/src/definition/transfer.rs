@@ -72,7 +72,7 @@ pub(crate) fn has_no_writers(state: &State, version: &Version) -> bool {
 }
 
 /// Fails as busy while a service has an order, and afterwards with the order's failure, if it had one.
-pub(crate) fn check_order_ended(state: &State, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
+pub fn check_order_ended(state: &State, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
     let backups = state.find_application(id)?.backups.get(service);
     wait_until(backups.is_none_or(|backups| backups.wanted.is_none()))?;
 
@@ -123,7 +123,7 @@ pub(super) fn begin_transfer(
     let stopped_meanwhile = match source {
         DataSource::Published(_) => Stopped::Background,
         DataSource::Previewed(_) => Stopped::Unscrubbed,
-        DataSource::FinalBackups => Stopped::All,
+        DataSource::Scrubbed(_) | DataSource::Template(_) | DataSource::FinalBackups => Stopped::All,
     };
     let keeps_working = stopped_meanwhile == Stopped::Background
         && stopped_before.is_none()
@@ -140,6 +140,9 @@ pub(super) fn begin_transfer(
             stopped_before
         } else if stopped_meanwhile == Stopped::Background {
             Some(Stopped::All)
+        } else if matches!(source, DataSource::Template(_)) {
+            // A preview with part of its data takes no branch, and is deleted.
+            Some(Stopped::Unscrubbed)
         } else {
             Some(stopped_meanwhile)
         },

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use common::api::documents::DomainDocument;
+use common::application::SLEEP_MIN;
 use common::id::{HostPattern, InstanceTypeName};
+use common::previews::{LIMIT_MAX, PreviewOptions};
 use common::protocol::Feature;
 use common::rules::Maintenance;
-use common::settings::{Settings, VALUE_MAX_BYTES, VariableName};
+use common::settings::{SETTINGS_MAX, Settings, VALUE_MAX_BYTES, VariableName};
 use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 
 use crate::crons::{added, versions};
@@ -27,6 +29,7 @@ use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings};
 use crate::records::users::Scope;
 use crate::replay::ReplayRule;
+use crate::repositories::previews::forget_if_disconnected;
 use crate::repositories::watch::inherit_from;
 use crate::routes::claims::release_claims;
 use crate::routes::domains::check_domain;
@@ -108,6 +111,7 @@ pub(crate) fn with_definition(
     check_rules(rules)?;
 
     settings_of(&previews.variables)?;
+    check_preview_options(&previews.options)?;
     Ok(Application {
         attached: services,
         keep,
@@ -117,6 +121,16 @@ pub(crate) fn with_definition(
         stopped,
         ..application
     })
+}
+
+fn check_preview_options(options: &PreviewOptions) -> Result<(), Rejection> {
+    if options.limit.is_some_and(|limit| !(1..=LIMIT_MAX).contains(&limit)) {
+        return Err(invalid(format!("the limit of previews must be between 1 and {LIMIT_MAX}")));
+    }
+    if [options.sleep, options.expiry].into_iter().flatten().any(|time| time < SLEEP_MIN) {
+        return Err(invalid(format!("previews cannot sleep or expire sooner than after {SLEEP_MIN}")));
+    }
+    Ok(())
 }
 
 /// Adds new domains one by one, so that no redirects form a circle.
@@ -152,6 +166,7 @@ fn check_sizes(
     let added = wanted.channels.iter().filter(|channel| !existing.contains(channel)).count();
     let channels_of_author = state.channels().filter(|(_, channel)| channel.added_by.as_deref() == author).count();
     let override_sizes = wanted.overrides.values().flatten().map(|(key, value)| key.len().saturating_add(value.len()));
+    let previews = &wanted.previews.options;
 
     let sizes = [
         ("applications", state.applications.len().saturating_add(usize::from(is_new)), APPLICATIONS_MAX),
@@ -164,6 +179,9 @@ fn check_sizes(
         ("added services", wanted.services.len(), ADDED_SERVICES_MAX),
         ("bytes of overrides", override_sizes.sum(), VALUE_MAX_BYTES),
         ("bytes of a command", wanted.previews.scrub.as_ref().map_or(0, String::len), VALUE_MAX_BYTES),
+        ("bytes of a command", previews.seed.as_ref().map_or(0, String::len), VALUE_MAX_BYTES),
+        ("bytes of paths for previews", previews.files.iter().map(String::len).sum(), VALUE_MAX_BYTES),
+        ("shared variables", previews.shared.len(), SETTINGS_MAX),
     ];
 
     match sizes.into_iter().find(|(_, count, limit)| count > limit) {
@@ -199,6 +217,7 @@ pub(super) fn write_definition(
                 repository.watch.changed = index;
             }
             application.repository = defined.repository;
+            forget_if_disconnected(application);
         }
     }
 

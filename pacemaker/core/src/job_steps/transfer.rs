@@ -2,7 +2,7 @@
 
 use common::api::backups::BackupReason;
 use common::api::definitions::Stopped;
-use common::id::ApplicationId;
+use common::id::{ApplicationId, ServiceName};
 use common::job::{JobFailure, StepName};
 
 use crate::data::backups::{BackupTask, OrderBackup, order_unlisted, pending_orders, running_server};
@@ -15,12 +15,15 @@ use crate::definition::{invalid, previews, schedules, stopping};
 use crate::job_steps::settle;
 use crate::jobs::lifecycle::end_and_undo;
 use crate::log_command::LogCommand as _;
+use crate::lookups::previews::files;
 use crate::lookups::{backups, service_kinds};
+use crate::records::applications::Application;
 use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, RejectionCode, stale, wait_until};
 use crate::records::services::ServiceReference;
 use crate::routes::claims::release_claims;
+use crate::state::State;
 use crate::transition::Transition;
 
 /// Advances all transfers as far as the state allows.
@@ -71,7 +74,7 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
         let is_source_idle = source.busy_with().is_none() && source.is_at_rest();
         wait_until(!is_published || is_source_idle)?;
 
-        transfer.services = backups::copied_services(change.state, source);
+        transfer.services = services_to_copy(change.state, change.state.find_application(id)?, source, transfer.source);
         transfer.services.retain(|name| from != id || transfer::backup_for(change.state, id, name, reason).is_some());
         transfer.stage = TransferStage::Waiting;
         transfer.source_before = source.stopped;
@@ -92,12 +95,18 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
 
                 // The backup of a publication is the way back to the original's data.
                 let origin = ServiceReference { application: from, service: service.clone() };
-                if !is_published && let Some(server) = running_server(change, &origin)? {
+                let takes_files = matches!(transfer.source, DataSource::Previewed(_) | DataSource::Template(_));
+                // The data of a template never changes, so one backup serves all its previews.
+                let has_backup = matches!(transfer.source, DataSource::Template(_))
+                    && transfer::backup_for(change.state, from, &service, reason).is_some();
+                if takes_files && let Some(server) = running_server(change, &origin)? {
                     order_unlisted(change, &ServiceReference { application: id, service }, server)?;
                     transfer.on_failure = transfer.on_failure.or(Some(Stopped::Background));
                     TransferStage::Restoring
                 } else {
-                    OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(change)?;
+                    if !has_backup {
+                        OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(change)?;
+                    }
                     TransferStage::BackingUp
                 }
             }
@@ -125,6 +134,22 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
     wait_until(!service_kinds::is_resuming(change.state, change.state.find_application(id)?))
 }
 
+fn services_to_copy(state: &State, target: &Application, source: &Application, kind: DataSource) -> Vec<ServiceName> {
+    match kind {
+        DataSource::Previewed(_) if target.is_air_gapped => {
+            files::scrubbed_services(state, source, &source.previews.options.files)
+        }
+        DataSource::Scrubbed(_) | DataSource::Template(_) => {
+            let mut services = files::cloned_services(state, source);
+            services.retain(|name| target.current_services().any(|service| service.name == *name));
+            services
+        }
+        DataSource::Published(_) | DataSource::Previewed(_) | DataSource::FinalBackups => {
+            backups::copied_services(state, source)
+        }
+    }
+}
+
 /// Ends a transfer whose data has been copied. A preview must still be scrubbed.
 fn complete_transfer(change: &mut Transition<'_>, id: ApplicationId, transfer: &DataTransfer) -> Result<(), Rejection> {
     match transfer.source {
@@ -134,6 +159,7 @@ fn complete_transfer(change: &mut Transition<'_>, id: ApplicationId, transfer: &
             stopping::set_stopped(change, original, transfer.source_before.or(Some(Stopped::Background)));
         }
         DataSource::Previewed(original) => return previews::begin_scrubbing(change, transfer.job, original),
+        DataSource::Scrubbed(_) | DataSource::Template(_) => {}
         DataSource::FinalBackups => {
             schedules::restore_backup_schedules(change, id);
             forget_deleted(change, id);

@@ -33,7 +33,7 @@ pub fn definition_of(state: &State, application: &Application) -> Definition {
         baseline_starts: _, installer: _,
         watch: _, trouble: _, update: _, update_sets: _, protection: _, server_major: _, fallback_until: _,
         scaled_quantities: _, restore_hold: _, has_older_queue: _, is_air_gapped: _, server_settings: _,
-        copy_of: _, rehearsals: _, rehearsal_login: _, proof_schedule: _, once_plain_secrets: _,
+        copy_of: _, rehearsals: _, rehearsal_login: _, proof_schedule: _, once_plain_secrets: _, preview_records: _,
     } = application;
     let ApplicationRules { access, maintenance, error_pages, pages, redirects, trial: _, failed_trial: _ } = &**rules;
 

@@ -1,5 +1,8 @@
 //! The original and the home workspace of a preview, and the private servers that run in a stopped application.
 
+pub mod files;
+pub mod roles;
+
 use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, WorkspaceId};
@@ -41,7 +44,12 @@ pub(crate) fn check_data_may_leave(state: &State, application: &Application) -> 
     application.check_scrubbed()
 }
 
-/// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.
+/// The workspace whose variables and secrets an application gets. A preview gets the harmless ones as settings.
+pub fn variables_workspace(state: &State, application: &Application) -> WorkspaceId {
+    if state.supports(Feature::SafePreviews) { application.workspace } else { home_of(state, application.workspace) }
+}
+
+/// The workspace whose policy and limits apply to an application: for a preview, its original's.
 pub fn home_workspace<'a>(state: &'a State, application: &Application) -> Option<&'a Workspace> {
     state.workspaces.get(&home_of(state, application.workspace))
 }

@@ -154,7 +154,7 @@ pub(crate) fn check_not_shared(state: &State, application: &Application, name: &
 }
 
 /// True if recoveries and clones of a service start from the files of its server, and make no backup first.
-pub(crate) fn is_copied_as_files(state: &State, application: ApplicationId, service: &ServiceName) -> bool {
+pub fn is_copied_as_files(state: &State, application: ApplicationId, service: &ServiceName) -> bool {
     let Some(owner) = state.applications.get(&application) else {
         return false;
     };

@@ -35,6 +35,7 @@ use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
 use crate::records::definitions::{Definition, Previews};
 use crate::records::health::{InstallerCheck, PageCheck, ReleaseWatch, Symptom};
+use crate::records::previews::PreviewRecords;
 use crate::records::protection::Protection;
 use crate::records::rehearsals::SealedLogin;
 use crate::records::replication::{FileStandby, Replication};
@@ -238,6 +239,9 @@ pub struct Application {
     /// The ways in which previews differ from the application.
     #[serde(default, skip_serializing_if = "is_default")]
     pub previews: Previews,
+    /// Its pull requests and templates, or the hostnames of a preview.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preview_records: Box<PreviewRecords>,
     /// The definition that a preview last got from its original. Any difference is the preview's own change.
     pub followed: Option<Box<Definition>>,
     /// The comparison of pages that its job includes.
@@ -504,6 +508,7 @@ impl Application {
             has_older_queue: false,
             is_air_gapped: false,
             copy_of: None,
+            preview_records: Box::default(),
             rehearsals: Vec::new(),
             rehearsal_login: None,
             has_files: false,

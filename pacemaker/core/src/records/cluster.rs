@@ -86,6 +86,9 @@ pub struct Counters {
     /// The last ID of a cron's run.
     #[serde(default)]
     pub cron_run: u64,
+    /// The last number in the hostname of a preview.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub preview_hostname: u64,
 }
 
 /// The cluster's own backups in a bucket.

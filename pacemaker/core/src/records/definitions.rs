@@ -11,6 +11,7 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, HostPattern, InstanceTypeName, JobId, ServiceName, WorkspaceId};
 use common::manifest::overrides::Overrides;
+use common::previews::PreviewOptions;
 use common::revision::Revision;
 use common::rules::Maintenance;
 use common::settings::VariableName;
@@ -133,8 +134,11 @@ impl Code {
 pub struct Previews {
     /// The variables that replace the original's.
     pub variables: Variables,
-    /// The shell command that scrubs a copy of the data. Without one, previews start empty.
+    /// The shell command that scrubs a copy of the data. Without one, previews get none of it.
     pub scrub: Option<String>,
+    /// The other choices.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub options: PreviewOptions,
 }
 
 /// A deleted application that can be brought back.
@@ -199,8 +203,12 @@ impl DeletedApplication {
 pub enum DataSource {
     /// The application that is being published.
     Published(ApplicationId),
-    /// The original of a preview.
+    /// The original of previews. The data is scrubbed after it has been copied.
     Previewed(ApplicationId),
+    /// The copy in which the data was scrubbed. It comes as a dump, which has no dead rows and no statistics.
+    Scrubbed(ApplicationId),
+    /// The template of previews.
+    Template(ApplicationId),
     /// The final backups of a deleted application.
     FinalBackups,
 }
@@ -208,7 +216,7 @@ pub enum DataSource {
 impl DataSource {
     pub(crate) const fn application(self) -> Option<ApplicationId> {
         match self {
-            Self::Published(id) | Self::Previewed(id) => Some(id),
+            Self::Published(id) | Self::Previewed(id) | Self::Scrubbed(id) | Self::Template(id) => Some(id),
             Self::FinalBackups => None,
         }
     }

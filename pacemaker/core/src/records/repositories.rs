@@ -153,7 +153,4 @@ pub struct FetchRecord {
     /// The failure with its code and fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
-    /// The request of a preview that was held back. It is repeated once the preview has its own addresses.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub held: Option<PendingFetch>,
 }

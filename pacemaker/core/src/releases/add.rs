@@ -24,6 +24,8 @@ pub(crate) fn add_version(
     let counters = &mut change.state.counters;
     counters.application = counters.application.max(id.0);
     counters.version = version.id.0;
+    let hostnames = application.preview_records.hostnames.values().copied();
+    counters.preview_hostname = hostnames.fold(counters.preview_hostname, u64::max);
 
     change.touch_application(id);
     change.state.applications.insert(id, application);

@@ -27,6 +27,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::lookups::backups::needs_backup_first;
 use crate::lookups::losses;
 use crate::lookups::previews::preview_source;
+use crate::lookups::previews::roles::is_for_scrubbing;
 use crate::lookups::releases::{self, no_package};
 use crate::lookups::scopes::deployment_scope;
 use crate::lookups::services::check_services;
@@ -40,6 +41,7 @@ use crate::releases::change::{settings_of_application, settings_to_copy};
 use crate::releases::required::add_secrets;
 use crate::replay::ReplayRule;
 use crate::routes::claims::check_claims;
+use crate::routes::preview_hostnames;
 use crate::state::State;
 use crate::transition::Transition;
 use crate::workspaces::lifecycle::find_workspace;
@@ -203,6 +205,8 @@ impl Deploy {
         change: &Transition<'_>,
     ) -> (Application, Version) {
         inherit_access(change.state, &mut application, self.settings_of);
+        application.is_air_gapped |= is_for_scrubbing(change.state, &application);
+        preview_hostnames::allocate(change.state, &mut application, &self.spec);
         if application.cron_key.is_none() {
             application.cron_key.clone_from(&self.cron_key);
         }

@@ -15,7 +15,7 @@ use common::repository::{FetchError, Fetched};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
-    APPLICATIONS_MAX, FETCHES_KEPT, NAME_MAX_CHARACTERS, PREVIEWS_MAX, REPOSITORY_TEXT_MAX_CHARACTERS,
+    APPLICATIONS_MAX, FETCHES_KEPT, NAME_MAX_CHARACTERS, PENDING_PULL_REQUESTS_MAX, REPOSITORY_TEXT_MAX_CHARACTERS,
 };
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -24,8 +24,8 @@ use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository
 use crate::records::settings::Sealed;
 use crate::releases::change::{add_application, settings_of_application};
 use crate::replay::ReplayRule;
-use crate::repositories::commits;
 use crate::repositories::watch::{inherit_from, is_active, note_fetch};
+use crate::repositories::{commits, previews};
 use crate::state::State;
 use crate::text::{tail, truncate, truncate_message};
 use crate::transition::Transition;
@@ -145,6 +145,7 @@ impl LogCommand for ConnectRepository {
                 repository.wanted = application.repository.take().map(|before| before.wanted).unwrap_or_default();
             }
             application.repository = repository;
+            previews::forget_if_disconnected(application);
         }
 
         Ok(Outcome::Done)
@@ -221,9 +222,10 @@ impl LogCommand for WantFetch {
         }
 
         let is_new = !repository.wanted.contains_key(&self.pull_request);
-        if is_new && repository.wanted.len() >= PREVIEWS_MAX {
-            return Err(RejectionCode::LimitExceeded
-                .with(format!("{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later")));
+        if is_new && repository.wanted.len() >= PENDING_PULL_REQUESTS_MAX {
+            return Err(RejectionCode::LimitExceeded.with(format!(
+                "{PENDING_PULL_REQUESTS_MAX} pull requests of `{name}` are already waiting: try again later"
+            )));
         }
 
         let wanted = PendingFetch {
@@ -249,8 +251,6 @@ impl LogCommand for RecordFetch {
         let ended = change.now();
         let index = change.index();
         let supports_held_commits = change.state.follows(ReplayRule::HeldCommits);
-        let is_held = change.state.supports(Feature::HeldPreviews)
-            && self.error.as_ref().is_some_and(|error| error.code == FetchError::PREVIEW_HELD);
         let deployed = change
             .state
             .applications
@@ -263,7 +263,6 @@ impl LogCommand for RecordFetch {
 
         let completed = repository.wanted.get(&self.pull_request).filter(|wanted| wanted.asked == self.asked);
         let is_closed = completed.is_some_and(|wanted| wanted.is_closed);
-        let held = if is_held { completed.cloned() } else { None };
         if completed.is_some() {
             repository.wanted.remove(&self.pull_request);
         }
@@ -292,7 +291,6 @@ impl LogCommand for RecordFetch {
                 output: tail(&error.output, OUTPUT_TAIL_MAX_BYTES),
                 job: error.job,
             }),
-            held,
         });
         let surplus = repository.fetches.len().saturating_sub(FETCHES_KEPT);
         repository.fetches.drain(..surplus);

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
+use common::protocol::Feature;
 use common::routing_table::API_LABEL;
 use common::rules::tcp;
 
@@ -17,6 +18,7 @@ use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::replay::ReplayRule;
 use crate::routes::hostnames::{self, cluster_hostnames};
+use crate::routes::preview_hostnames;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -91,6 +93,12 @@ fn check_unreserved(state: &State, application: &Application, name: &str) -> Res
         let is_reserved_for_cluster = reserves_hostnames && (name == hostname || is_under(name, &api));
         if name == api || is_reserved_for_cluster {
             return refuse(format!("the cluster itself uses `{name}`: choose another hostname"));
+        }
+
+        let preview_number = preview_hostnames::number_in(name, hostname);
+        let is_own = |number| application.preview_records.hostnames.values().any(|own| *own == number);
+        if state.supports(Feature::SafePreviews) && preview_number.is_some_and(|number| !is_own(number)) {
+            return refuse(format!("`{name}` is reserved for a preview: choose another hostname"));
         }
 
         // The answer is the same whether or not the application exists, so that it reveals no applications.

@@ -5,6 +5,7 @@ use common::id::{ApplicationName, HostPattern, InstanceTypeName, WorkspaceStub};
 use common::rules::tcp;
 
 use crate::records::applications::{Application, Version};
+use crate::routes::preview_hostnames;
 use crate::state::State;
 
 /// The cluster's earlier hostnames, whose names still work.
@@ -73,6 +74,22 @@ pub fn type_hostnames(
     })
 }
 
+/// The short hostname of a preview's type, followed by its names under the cluster's former hostnames.
+pub fn short_hostnames(
+    state: &State,
+    application: &Application,
+    instance_type: &InstanceTypeName,
+) -> impl Iterator<Item = String> {
+    let number = application.preview_records.hostnames.get(instance_type).copied();
+    cluster_hostnames(state).filter_map(move |cluster| Some(preview_hostnames::hostname(number?, cluster)))
+}
+
+/// The generated hostnames that users get to see: the short ones of a preview, and otherwise those of the type.
+pub fn shown_hostnames(state: &State, application: &Application, instance_type: &InstanceTypeName) -> Vec<String> {
+    let short = Vec::from_iter(short_hostnames(state, application, instance_type));
+    if short.is_empty() { type_hostnames(state, application, instance_type).collect() } else { short }
+}
+
 /// The hostnames that are routed to a version when it is current: the generated ones first, then the manifest's,
 /// then the application's domains.
 pub fn current_hostnames(
@@ -90,7 +107,8 @@ pub fn current_hostnames(
         })
         .map(|(name, _)| name.to_string());
 
-    type_hostnames(state, application, &instance_type.name)
+    short_hostnames(state, application, &instance_type.name)
+        .chain(type_hostnames(state, application, &instance_type.name))
         .chain(instance_type.hostnames.iter().map(ToString::to_string))
         .chain(domain_names)
         .collect()

@@ -162,9 +162,10 @@ pub fn with_workspace(state: &State, application: &Application, spec: &VersionSp
         instance_type.placement.needs_air_gap = application.is_air_gapped;
     }
 
-    let Some(Workspace { variables, policy, .. }) = previews::home_workspace(state, application) else {
+    let Some(Workspace { policy, .. }) = previews::home_workspace(state, application) else {
         return spec;
     };
+    let variables = state.workspaces.get(&previews::variables_workspace(state, application));
 
     // A variable of the manifest would keep a service from setting any of its own.
     let kinds: Vec<_> = spec
@@ -175,7 +176,8 @@ pub fn with_workspace(state: &State, application: &Application, spec: &VersionSp
     let service_variables: Vec<&str> = kinds.iter().flat_map(|kind| default_variables(kind.as_str())).collect();
     let inherited_variables = || {
         variables
-            .iter()
+            .into_iter()
+            .flat_map(|workspace| &workspace.variables)
             .filter(|(name, _)| application.serves.is_none() && !service_variables.contains(&name.as_str()))
             .map(|(name, value)| (name.to_string(), value.clone()))
     };
@@ -213,7 +215,7 @@ pub fn secrets_from_workspace(
     }
 
     let mut secrets =
-        state.workspace_secrets.get(&previews::home_of(state, application.workspace)).cloned().unwrap_or_default();
+        state.workspace_secrets.get(&previews::variables_workspace(state, application)).cloned().unwrap_or_default();
     for service in &spec.services {
         let kind = service_kinds::kind_of(state, application.id, service).unwrap_or_else(|| service.plugin.clone());
         secrets.retain(|name, _| {

@@ -10,14 +10,15 @@ mod failed_releases;
 mod first_start;
 mod found_files;
 mod generators;
-mod held_previews;
 mod imports;
 mod installers;
 mod overrides;
 mod points;
+mod preview_variables;
 mod previews;
 mod properties;
 mod published_builds;
+mod pull_requests;
 mod rehearsals;
 mod requests;
 mod retries;
@@ -63,7 +64,7 @@ use crate::world::{Behaviour, World};
 
 const DEFAULT: &str = "default";
 const LIVE: &str = "live";
-const PREVIEW: &str = "preview";
+const PREVIEW: &str = "hello-pr-7";
 
 fn hello() -> ApplicationName {
     ApplicationName::parse("hello").unwrap()

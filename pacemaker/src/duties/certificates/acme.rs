@@ -89,7 +89,7 @@ pub(crate) fn read_eab_key(text: &str) -> Option<Vec<u8>> {
     (!key.is_empty()).then_some(key)
 }
 
-/// The problem in the authority's own words; a certificate for one name has only one problem.
+/// The problem in the authority's own words.
 fn describe_problem(problem: &Problem) -> String {
     problem.detail.clone().or_else(|| problem.r#type.clone()).unwrap_or_else(|| "no reason given".to_owned())
 }
@@ -139,13 +139,13 @@ pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'stati
 }
 
 /// Orders a certificate. Naming the certificate that it replaces can exempt the order from rate limits.
-async fn place_order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
-    let identifiers = [Identifier::Dns(name.to_owned())];
+async fn place_order(account: &Account, names: &[String], replaces: Option<&str>) -> Result<Order, AcmeError> {
+    let identifiers = Vec::from_iter(names.iter().cloned().map(Identifier::Dns));
     if let Some(id) = replaces.and_then(certificate_id) {
         match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await.map_err(AcmeError::from) {
             // The authority does not support `replaces`, or counts an earlier attempt as the replacement.
             Err(error) if !error.is_limit() => {
-                tracing::debug!(hostname = name, %error, "ordering without `replaces`");
+                tracing::debug!(hostname = names.first(), %error, "ordering without `replaces`");
             }
             ordered => return ordered,
         }
@@ -153,30 +153,32 @@ async fn place_order(account: &Account, name: &str, replaces: Option<&str>) -> R
     Ok(account.new_order(&NewOrder::new(&identifiers)).await?)
 }
 
-/// Gets a certificate for one hostname. With `dns`, a DNS record proves control of the name. `replaces` is the chain of
-/// the hostname's current certificate.
+/// Gets one certificate for these hostnames. With `dns`, DNS records prove control of them. `replaces` is the chain of
+/// their current certificate.
 pub(super) async fn obtain(
     account: &Account,
-    name: &str,
+    names: &[String],
     replaces: Option<&str>,
     dns: Option<&DnsEditor>,
 ) -> Result<ParsedCertificate, AcmeError> {
-    let mut order = place_order(account, name, replaces).await?;
-    let mut record = None;
-    let validated = match start_challenge(&mut order, name, dns, &mut record).await {
+    let mut order = place_order(account, names, replaces).await?;
+    let mut records = Vec::new();
+    let validated = match start_challenges(&mut order, dns, &mut records).await {
         Ok(()) => order.poll_ready(&POLLING_POLICY).await.map_err(AcmeError::from),
         Err(error) => Err(error),
     };
 
-    if let Some((dns, record)) = dns.zip(record) {
-        dns.remove(&record).await;
+    if let Some(dns) = dns {
+        for record in &records {
+            dns.remove(record).await;
+        }
     }
     if validated? != OrderStatus::Ready {
         return Err(fetch_refusal_reason(&mut order).await?);
     }
 
     let key = KeyPair::generate()?;
-    let mut parameters = CertificateParams::new([name.to_owned()])?;
+    let mut parameters = CertificateParams::new(names)?;
     parameters.distinguished_name = DistinguishedName::new();
     let request = parameters.serialize_request(&key)?;
     order.finalize_csr(request.der()).await?;
@@ -184,14 +186,12 @@ pub(super) async fn obtain(
     Ok(pem::read(&chain, &key.serialize_pem())?)
 }
 
-/// Asks the authority to check who controls the name.
-async fn start_challenge(
+/// Asks the authority to check who controls the names. `records` gets each DNS record before it is created.
+async fn start_challenges(
     order: &mut Order,
-    name: &str,
     dns: Option<&DnsEditor>,
-    record: &mut Option<Record>,
+    records: &mut Vec<Record>,
 ) -> Result<(), AcmeError> {
-    let domain = name.strip_prefix("*.").unwrap_or(name);
     let (kind, location) = match dns {
         Some(_) => (ChallengeType::Dns01, "in the DNS"),
         None => (ChallengeType::Http01, "on port 80"),
@@ -206,7 +206,9 @@ async fn start_challenge(
         let mut challenge = authorization.challenge(kind.clone()).ok_or(AcmeError::NoChallenge(location))?;
         if let Some(dns) = dns {
             let value = challenge.key_authorization().dns_value();
-            dns.add(record.insert(Record::challenge(domain, &value))).await?;
+            let name = challenge.identifier().to_string();
+            let domain = name.strip_prefix("*.").unwrap_or(&name);
+            dns.add(records.push_mut(Record::challenge(domain, &value))).await?;
         }
         challenge.set_ready().await?;
     }

@@ -9,6 +9,7 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
 use node::tls::wall_clock;
+use pacemaker_core::certificates::previews::names_in_order;
 use pacemaker_core::command::{Command, KeepCertificate, RecordCertificateFailure};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};
 use pacemaker_views::certificates::due::{DueCertificate, due_certificate, router_addresses};
@@ -277,6 +278,7 @@ impl CertificateIssuer {
     ) -> Result<ParsedCertificate, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
         let current_chain = self.context.read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
+        let names = self.context.read(|state| names_in_order(state, name));
         let dns = match status {
             DnsStatus::Provable(editor) => Some(editor),
             DnsStatus::Open | DnsStatus::Unreachable | DnsStatus::Closed(_) => None,
@@ -284,7 +286,7 @@ impl CertificateIssuer {
 
         let ordering = async {
             let account = acme::open_account(&http, &credentials).await?;
-            acme::obtain(&account, name, current_chain.as_deref(), dns).await
+            acme::obtain(&account, &names, current_chain.as_deref(), dns).await
         };
         let signed = ordering.await;
 

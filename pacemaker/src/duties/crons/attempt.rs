@@ -16,7 +16,7 @@ use http::Method;
 use node::dialer::Stream;
 use pacemaker_core::records::crons::decision::CronResult;
 use pacemaker_views::crons::calls::{CronCall, CronTarget, CronToken, TOKEN_VARIABLE};
-use pacemaker_views::routes::table::sleep_of;
+use pacemaker_views::routes::table::sleep_for_cron;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -242,7 +242,7 @@ impl CronCaller {
 
     /// Waits until an instance is awake. Returns the time until it must be asked again; none if it never sleeps.
     async fn wake(&self, target: CronTarget) -> Option<Duration> {
-        let sleep = self.context.read(|state| sleep_of(state, target.instance))?;
+        let sleep = self.context.read(|state| sleep_for_cron(state, target.instance))?;
         let waker = self.one_offs.waker();
         waker.wake(target.instance, target.address, &sleep).await;
         Some(renewal(sleep.after).duration())

@@ -1,340 +1,266 @@
-//! Workspaces of pull requests: created with the settings of the application that the pull request changes, and
-//! deleted with everything in them.
+//! The leader's work for pull requests. `pacemaker_views::previews` makes the decisions, and has an overview.
+//!
+//! This file gives a pull request its workspace, its data and its newest commit. `templates` makes what previews are
+//! cloned from, `verdicts` rehearses their commits, `forge` polls and comments, and `upkeep` and `removal` bound them.
+
+mod forge;
+mod removal;
+mod templates;
+mod upkeep;
+mod verdicts;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ApplicationName, WorkspaceId, WorkspaceStub};
+use common::id::{ApplicationId, JobId, WorkspaceStub};
 use common::job::JobState;
+use common::previews::{PreviewData, PreviewStatus};
+use common::repository::{FetchResult, Fetched, ForgeAction};
 use common::workspace::PREVIEW_OF;
-use pacemaker_core::command::{
-    Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection, WantFetch,
-};
-use pacemaker_core::definition::define::Operation;
-use pacemaker_core::lookups::scopes::workspace_scope;
-use pacemaker_core::records::definitions::Definition;
-use pacemaker_core::records::settings::Sealed;
-use pacemaker_core::records::users::Scope;
-use pacemaker_core::repositories::connection;
-use pacemaker_core::{State, protection};
-use pacemaker_views::data::server_copies;
-use pacemaker_views::definition::compile;
-use pacemaker_views::definition::previews::{self, outdated_previews};
-use pacemaker_views::repositories::connection::{DueFetch, held_fetches};
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, CreateWorkspace, Define, Outcome, Rejection};
+use pacemaker_core::definition::invalid;
+use pacemaker_core::lookups::previews::roles::PreviewRole;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::definitions::Variables;
+use pacemaker_core::records::previews::DataRecipe;
+use pacemaker_core::records::settings::Value;
+use pacemaker_core::repositories::previews::{PreviewFetch, PullRequestChange};
+use pacemaker_views::definition::previews::inheritance::generated_secrets;
+use pacemaker_views::definition::previews::{clone_template, follow_original};
+use pacemaker_views::previews::queue::{DueFetch, PREVIEWS_AT_ONCE, due_previews};
+use pacemaker_views::previews::templates::{recipe_of, template_with_data};
+use pacemaker_views::previews::upkeep::{deployment_inputs, record_change};
 
-use super::{Repositories, RetryReason};
-use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::services::Transfer;
+use super::{Fetch, RETRY_DELAY, Repositories, RetryReason, final_result, no_longer_wanted};
+use crate::duties::runner::{AttemptOutcome, Duties, Duty};
 
-/// The workspace that does not appear in the names of others.
-const DEFAULT_WORKSPACE: &str = "default";
-/// The pause after a preview could not follow its original.
-const FOLLOW_RETRY_DELAY: Duration = Duration::from_secs(120);
-/// The longest name of a workspace in hostnames.
-const LABEL_MAX_BYTES: usize = 63;
-
-/// The duty to delete previews whose original is disconnected from its repository, or whose data could not be scrubbed.
-#[derive(Clone, Debug)]
-pub(crate) struct AbandonedPreviews(pub(crate) Repositories);
-
-impl Duty for AbandonedPreviews {
-    type Key = WorkspaceStub;
-    type Task = WorkspaceStub;
-    const CONCURRENCY: usize = 4;
-
-    fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
-        let is_abandoned = |workspace_id: WorkspaceId, owner: Option<u64>| {
-            let Some(owner) = owner else {
-                return false;
-            };
-            let preview = state.applications().values().find(|preview| preview.workspace == workspace_id);
-            match (connection::repository(state, ApplicationId(owner)), preview) {
-                (Err(_), _) => true,
-                (Ok(_), Some(preview)) => preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed),
-                // A pending fetch may be about to use the empty workspace.
-                (Ok(repository), None) => repository.wanted.is_empty(),
-            }
-        };
-
-        state
-            .workspaces()
-            .into_iter()
-            .filter(|workspace| !has_protected(state, &workspace.stub))
-            .filter(|workspace| {
-                is_abandoned(workspace.id, workspace.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64))
-            })
-            .map(|workspace| (workspace.stub.clone(), workspace.stub))
-            .collect()
-    }
-
-    async fn attempt(&self, stub: &mut WorkspaceStub) -> AttemptOutcome {
-        if let Err(error) = self.0.remove_workspace(stub).await {
-            tracing::debug!(workspace = %stub, %error, "could not remove a preview yet: trying again");
-        }
-        AttemptOutcome::Done
-    }
+/// Starts all duties for pull requests.
+pub(crate) fn start_preview_duties(duties: &mut Duties<'_>, repositories: &Repositories) {
+    duties.start(PreviewFetches(repositories.clone()));
+    duties.start(templates::Templates(repositories.clone()));
+    duties.start(verdicts::Verdicts(repositories.clone()));
+    duties.start(forge::PullRequestPolls::new(repositories.clone()));
+    duties.start(forge::Comments::new(repositories.clone()));
+    duties.start(upkeep::OutdatedPreviews(repositories.clone()));
+    duties.start(upkeep::PullRequestRecords(repositories.clone()));
+    duties.start(upkeep::AwakeWorkers(repositories.clone()));
+    duties.start(removal::ClosedPullRequests(repositories.clone()));
+    duties.start(removal::AbandonedWorkspaces(repositories.clone()));
 }
 
-/// The duty to pass changes of an application on to its previews.
+/// The duty to deploy the newest commits of open pull requests.
 #[derive(Clone)]
-pub(crate) struct OutdatedPreviews(pub(crate) Repositories);
+struct PreviewFetches(Repositories);
 
-impl Duty for OutdatedPreviews {
-    type Key = WorkspaceStub;
-    /// The original and the workspace; none once the update was tried.
-    type Task = Option<(ApplicationId, WorkspaceStub)>;
-    const POLL_DELAY: Duration = Duration::from_secs(1);
-
-    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        outdated_previews(state, &self.0.secret_opener())
-            .into_iter()
-            .map(|(original, workspace)| (workspace.clone(), Some((original, workspace))))
-            .collect()
-    }
-
-    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
-        let Some((original, workspace)) = task.take() else {
-            return AttemptOutcome::Done;
-        };
-        let define =
-            self.0.context.read(|state| previews::define_preview(state, original, &workspace, &self.0.secret_opener()));
-        let Err(error) = self.0.propose_and_wait(define).await else {
-            return AttemptOutcome::Done;
-        };
-        tracing::warn!(%workspace, %error, "could not update a preview: trying again");
-        AttemptOutcome::RetryAfter(FOLLOW_RETRY_DELAY)
-    }
-}
-
-/// The duty to fetch a pull request that was held back, once its preview has its own addresses.
-#[derive(Clone)]
-pub(crate) struct HeldPreviews(pub(crate) Repositories);
-
-impl Duty for HeldPreviews {
+impl Duty for PreviewFetches {
     /// The application and its pull request.
     type Key = (ApplicationId, u64);
-    /// None once the request was tried.
-    type Task = Option<WantFetch>;
-    const POLL_DELAY: Duration = Duration::from_secs(1);
+    /// A fetch, and how often it was tried.
+    type Task = (DueFetch, u32);
+    const CONCURRENCY: usize = PREVIEWS_AT_ONCE;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let is_ready = |request: &WantFetch| {
-            let original = state.applications().get(&request.application)?;
-            let home = state.workspace_records().get(&original.workspace)?;
-            let workspace = preview_of(&original.name, &home.stub, request.pull_request)?;
-            Some(previews::has_own_addresses(state, original, &workspace, &self.0.secret_opener()))
-        };
-
-        held_fetches(state)
-            .into_iter()
-            .filter(|request| is_ready(request) == Some(true))
-            .map(|request| ((request.application, request.pull_request), Some(request)))
-            .collect()
+        due_previews(state).into_iter().map(|due| ((due.application, due.pull_request), (due, 0))).collect()
     }
 
-    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
-        let Some(request) = task.take() else {
+    async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
+        let repositories = &self.0;
+        let Ok(inputs) =
+            repositories.with_original(due.application, |state, original| Ok(deployment_inputs(state, original)))
+        else {
             return AttemptOutcome::Done;
         };
-        let Err(error) = self.0.propose(Command::WantFetch(request)).await else {
-            return AttemptOutcome::Done;
+
+        let (status, result) = if let Some(commit) = repositories.untouched_commit(due).await {
+            (PreviewFetch { commit: Some(commit), ..progress(due, PreviewStatus::Untouched) }, None)
+        } else {
+            let Some(result) = final_result(Box::pin(repositories.deploy_preview(due)).await, due, tries) else {
+                return AttemptOutcome::RetryAfter(RETRY_DELAY);
+            };
+            let status = if result.error.is_none() { PreviewStatus::Deployed } else { PreviewStatus::Failed };
+            let Fetched { revision, url, .. } = result.fetched.clone();
+            let commit = revision.map(|revision| revision.commit);
+            (PreviewFetch { commit, url, inputs: Some(inputs), ..progress(due, status) }, Some(result))
         };
-        tracing::warn!(%error, "could not request the fetch of a preview that was held back: trying again");
-        AttemptOutcome::RetryAfter(FOLLOW_RETRY_DELAY)
+
+        let recorded = async {
+            // It is refused if the pull request was closed in the meantime.
+            match repositories.change_record(due, PullRequestChange::Fetch(status)).await {
+                Ok(()) => repositories.record(due, result.unwrap_or_default()).await,
+                Err(RetryReason::Refused(_)) => Ok(()),
+                Err(error) => Err(error),
+            }
+        };
+        if recorded.await.is_ok() { AttemptOutcome::Done } else { AttemptOutcome::RetryAfter(RETRY_DELAY) }
+    }
+}
+
+/// The progress of a fetch, with the facts of its request.
+fn progress(due: &DueFetch, status: PreviewStatus) -> PreviewFetch {
+    PreviewFetch {
+        status,
+        branch: due.wanted.branch.clone(),
+        forge: due.wanted.forge,
+        commit: None,
+        url: None,
+        inputs: None,
     }
 }
 
 impl Repositories {
-    fn secret_opener(&self) -> impl Fn(&str, &Sealed) -> Option<String> {
-        move |name: &str, Sealed(sealed): &Sealed| self.context.sealer.open(name, sealed).ok()
-    }
-
-    /// Creates the workspace of a pull request, with the settings of the application that it changes.
-    pub(super) async fn create_preview(
+    /// Derives something from an original. A refusal is a failure, because another attempt would not help.
+    fn with_original<T>(
         &self,
-        due: &DueFetch,
-        stub: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Result<(), RetryReason> {
-        let command = Command::CreateWorkspace(CreateWorkspace {
-            name: format!("Pull request {} of {name}", due.pull_request),
-            stub: stub.clone(),
-            // If another application has a workspace of this name, the command is refused.
-            tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
-        });
-        self.propose(command).await?;
-
-        self.define_preview(due.application, stub, name).await
+        id: ApplicationId,
+        derive: impl FnOnce(&State, &Application) -> Result<T, Rejection>,
+    ) -> Result<T, RetryReason> {
+        let derived = self.context.read(|state| derive(state, state.find_application(id)?));
+        derived.map_err(|refusal| RetryReason::Failed(refusal.message))
     }
 
-    /// Defines a new preview, and waits until its data is scrubbed if it gets any.
-    async fn define_preview(
-        &self,
-        original: ApplicationId,
-        stub: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Result<(), RetryReason> {
-        let (is_deployed, stopped) = self.context.read(|state| {
-            state
-                .deployed_to(stub, name)
-                .map(|preview| (preview.current.is_some() || preview.job.is_some(), preview.stopped))
-                .unwrap_or_default()
-        });
-        if stopped == Some(Stopped::Unscrubbed) {
-            return Err(RetryReason::Removing);
-        }
-        if is_deployed {
-            return Ok(());
-        }
-
-        let define = self.context.read(|state| previews::define_preview(state, original, stub, &self.secret_opener()));
-        self.propose_and_wait(define).await?;
-
-        Box::pin(self.analyze_databases(stub, name)).await;
-        Ok(())
+    async fn change_record(&self, due: &DueFetch, change: PullRequestChange) -> Result<(), RetryReason> {
+        self.propose(record_change(due.application, due.pull_request, change)).await.map(drop)
     }
 
-    /// Gathers statistics of a preview's scrubbed data. It has none of the original's, and autovacuum would only
-    /// analyze the tables that change.
-    async fn analyze_databases(&self, stub: &WorkspaceStub, name: &ApplicationName) {
-        let databases: Vec<_> = self.context.read(|state| {
-            let Some(preview) = state.deployed_to(stub, name) else {
-                return Vec::new();
-            };
-            let services = preview.services.iter().map(|service| (preview.id, service.name.clone()));
-            services.filter(|(id, service)| server_copies::host_of(state, *id, service).is_some()).collect()
-        });
+    /// The newest commit of a pull request that has no preview, if it does not change the application's folder.
+    async fn untouched_commit(&self, due: &DueFetch) -> Option<String> {
+        let repository = self.context.read(|state| {
+            let original = state.applications().get(&due.application)?;
+            let record = original.preview_records.pull_requests.get(&due.pull_request);
+            let has_preview = record.is_some_and(|record| record.status.has_preview());
+            original.repository.clone().filter(|repository| !has_preview && repository.folder.directory.is_some())
+        })?;
 
-        for (application, service) in databases {
-            let analyzed =
-                async { Transfer::new(application, &service, &self.context)?.live_server().await?.analyze().await };
-            if let Err(error) = analyzed.await {
-                // The preview works without them.
-                tracing::info!(%application, %service, %error, "could not analyze a preview's database");
+        let action = ForgeAction::CompareFolder { branch: due.wanted.branch.clone()? };
+        let result = self.ask_forge(due.application, &repository, action).await;
+        if let Some(error) = &result.error {
+            tracing::info!(application = %due.application, error.why, "could not compare a pull request: deploying it");
+        }
+        if result.is_untouched { result.commit } else { None }
+    }
+
+    async fn deploy_preview(&self, due: &DueFetch) -> Result<FetchResult, RetryReason> {
+        let role = PreviewRole::PullRequest(due.pull_request);
+        let fetch = Fetch { original: due.application, role: Some(role), wanted: &due.wanted };
+        self.context.read(|state| fetch.target(state)).ok_or_else(no_longer_wanted)?;
+
+        self.change_record(due, PullRequestChange::Fetch(progress(due, PreviewStatus::Deploying))).await?;
+        let workspace = self.create_workspace(due.application, role).await?;
+
+        let (is_idle, is_new) = self.with_original(due.application, |state, original| {
+            let preview = role.application(state, original);
+            Ok((
+                preview.is_none_or(|preview| preview.busy_with().is_none()),
+                preview.is_none_or(|preview| preview.versions.is_empty()),
+            ))
+        })?;
+        if is_idle {
+            let define =
+                self.with_original(due.application, |state, original| follow_original(state, original.id, &workspace))?;
+            let followed = self.define_and_wait(define, "give the preview its settings").await;
+            match followed {
+                Err(error) if is_new => return Err(error),
+                // The new commit may work where the last one fails.
+                Err(error) => tracing::debug!(%workspace, %error, "could not update a preview before its next commit"),
+                Ok(()) => {}
             }
         }
+        if is_new {
+            self.fill_preview(due).await?;
+        }
+
+        self.fetch(fetch).await
     }
 
-    /// Proposes a definition, and waits for its job.
-    async fn propose_and_wait(&self, define: Result<Define, Rejection>) -> Result<(), RetryReason> {
-        let define = define.map_err(|refusal| RetryReason::Failed(refusal.message))?;
-        let pacemaker_core::command::Outcome::Job { job, .. } = self.propose(Command::Define(define)).await? else {
+    /// Clones the template into a new preview, if previews get data.
+    async fn fill_preview(&self, due: &DueFetch) -> Result<(), RetryReason> {
+        let Some((define, data)) =
+            self.with_original(due.application, |state, original| self.define_clone(state, original, due))?
+        else {
             return Ok(());
         };
 
-        let ended =
-            self.context.replica.wait_for(|state| state.job(job).filter(|job| job.state.is_final()).cloned()).await;
-        if ended.state == JobState::Succeeded {
-            return Ok(());
+        self.change_record(due, PullRequestChange::Data(Some(data))).await?;
+        let cloned = self.define_and_wait(define, "clone the data of previews").await;
+        if cloned.is_err() {
+            self.change_record(due, PullRequestChange::Data(None)).await?;
         }
-
-        let reason = ended.failure.map_or_else(
-            || "it was aborted".to_owned(),
-            |failure| format!("{}\n{}", failure.message, failure.output_tail),
-        );
-        Err(RetryReason::Failed(format!("why: could not prepare the preview, or copy and scrub the data: {reason}")))
+        cloned
     }
 
-    /// True for a workspace that was made for pull requests of this application.
-    pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
-        self.context.read(|state| {
-            state.workspaces().into_iter().any(|workspace| {
-                workspace.stub == *stub && workspace.tags.get(PREVIEW_OF) == Some(&due.application.0.into())
+    fn define_clone(
+        &self,
+        state: &State,
+        original: &Application,
+        due: &DueFetch,
+    ) -> Result<Option<(Define, PreviewData)>, Rejection> {
+        if recipe_of(state, original) == DataRecipe::Empty || original.current.is_none() {
+            return Ok(None);
+        }
+        let name = state.application_argument(original.id);
+        let (template, data) = template_with_data(state, original).ok_or_else(|| {
+            invalid(format!("the data for previews could not be prepared: `pm repository show {name}` has the reason"))
+        })?;
+        let preview = PreviewRole::PullRequest(due.pull_request).application(state, original);
+        let preview = preview.ok_or_else(|| invalid("the preview was deleted in the meantime"))?;
+
+        let mut generated = Variables::new();
+        for (name, format) in generated_secrets(template) {
+            let value =
+                format.generate(host::random_below).ok_or_else(|| invalid("could not generate random bytes"))?;
+            generated.insert(name.clone(), Value::Secret(self.context.sealer.seal(&name, &value)));
+        }
+        Ok(Some((clone_template(state, preview, template, generated)?, data)))
+    }
+
+    /// Creates the workspace with a role, unless it exists.
+    async fn create_workspace(&self, original: ApplicationId, role: PreviewRole) -> Result<WorkspaceStub, RetryReason> {
+        let create = self.with_original(original, |state, original| {
+            let name = &original.name;
+            Ok(CreateWorkspace {
+                name: match role {
+                    PreviewRole::PullRequest(number) => format!("Pull request {number} of {name}"),
+                    PreviewRole::Template(_) => format!("Template for previews of {name}"),
+                    PreviewRole::Scrubbing(_) => format!("Scrubbing for previews of {name}"),
+                },
+                stub: role
+                    .workspace(state, original)
+                    .ok_or_else(|| invalid("the name of its workspace is too long"))?,
+                // If another application has a workspace of this name, the command is refused.
+                tags: BTreeMap::from([(PREVIEW_OF.to_owned(), original.id.0.into())]),
             })
-        })
+        })?;
+
+        let stub = create.stub.clone();
+        self.propose(Command::CreateWorkspace(create)).await?;
+        Ok(stub)
     }
 
-    /// Deletes a workspace with everything in it, one step at a time.
-    pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), RetryReason> {
-        if self.context.read(|state| has_protected(state, stub)) {
-            return Ok(());
-        }
-
-        let contents = self.context.read(|state| {
-            let workspace_id = state.workspaces().into_iter().find(|workspace| workspace.stub == *stub)?.id;
-            let application = state.applications().values().find(|application| application.workspace == workspace_id);
-            let is_connected =
-                application.is_some_and(|application| connection::repository(state, application.id).is_ok());
-            Some((application.cloned(), is_connected))
-        });
-        let Some((application, is_connected)) = contents else {
-            return Ok(());
-        };
-
-        let Some(application) = application else {
-            let command = Command::DeleteWorkspace(DeleteWorkspace { workspace: stub.clone() });
-            return self.propose(command).await.map(drop);
-        };
-
-        if is_connected {
-            let command = Command::ConnectRepository(ConnectRepository {
-                workspace: stub.clone(),
-                application: application.name,
-                repository: None,
-            });
-            self.propose(command).await?;
-        } else if application.versions.is_empty() {
-            let blank = self
-                .context
-                .read(|state| compile::define(state, stub, &application.name, Definition::default(), Operation::Edit));
-            self.propose(Command::Define(blank.map_err(RetryReason::Refused)?)).await?;
-        } else if application.busy_with().is_none() {
-            let command = Command::DeleteApplication(DeleteApplication { application: application.id });
-            self.propose(command).await?;
-        }
-        Err(RetryReason::Removing)
+    async fn define_and_wait(&self, define: Define, action: &str) -> Result<(), RetryReason> {
+        self.propose_and_wait(Command::Define(define), action).await
     }
-}
 
-/// True if a workspace has a protected application. Users can put such an application into the workspace of a preview,
-/// or tag their own workspace as a preview.
-fn has_protected(state: &State, stub: &WorkspaceStub) -> bool {
-    protection::protected(state)
-        .any(|application| workspace_scope(state, stub) == Some(Scope::Workspace(application.workspace)))
-}
-
-/// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.
-pub(super) fn preview_of(
-    name: &ApplicationName,
-    workspace: &WorkspaceStub,
-    pull_request: u64,
-) -> Option<WorkspaceStub> {
-    let suffix = match workspace.as_str() {
-        DEFAULT_WORKSPACE => format!("-pr-{pull_request}"),
-        workspace => format!("-{workspace}-pr-{pull_request}"),
-    };
-
-    let max_len = LABEL_MAX_BYTES.saturating_sub(suffix.len());
-    let prefix: String = name
-        .as_str()
-        .to_ascii_lowercase()
-        .chars()
-        .map(|letter| match letter {
-            'a'..='z' | '0'..='9' => letter,
-            _ => '-',
-        })
-        .take(max_len)
-        .collect();
-
-    let stub = format!("{}{suffix}", prefix.trim_matches('-'));
-    WorkspaceStub::parse(stub.trim_start_matches('-')).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn preview_workspace_names_are_valid_dns_labels() {
-        let preview_name = |name: &str, workspace: &str| {
-            let name = ApplicationName::parse(name).unwrap();
-            let workspace = WorkspaceStub::parse(workspace).unwrap();
-            preview_of(&name, &workspace, 12).unwrap().to_string()
+    /// Proposes a command, and waits for its job. `action` completes "could not".
+    async fn propose_and_wait(&self, command: Command, action: &str) -> Result<(), RetryReason> {
+        let Outcome::Job { job, .. } = self.propose(command).await? else {
+            return Ok(());
         };
+        match self.failure_of(job).await {
+            Some(reason) => Err(RetryReason::Failed(format!("could not {action}: {reason}"))),
+            None => Ok(()),
+        }
+    }
 
-        assert_eq!(preview_name("shop", "default"), "shop-pr-12");
-        assert_eq!(preview_name("My.Shop", "test"), "my-shop-test-pr-12");
-        assert!(preview_name(&"a".repeat(60), "test").len() <= LABEL_MAX_BYTES);
+    /// Waits for the end of a job, and returns the reason unless it has succeeded.
+    async fn failure_of(&self, job: JobId) -> Option<String> {
+        let end = |state: &State| match state.job(job) {
+            Some(job) if job.state == JobState::Succeeded => Some(None),
+            Some(job) if !job.state.is_final() => None,
+            ended => Some(Some(ended.and_then(|job| job.failure.as_ref()).map_or_else(
+                || "it was aborted".to_owned(),
+                |failure| format!("{}\n{}", failure.message, failure.output_tail).trim_end().to_owned(),
+            ))),
+        };
+        self.context.replica.wait_for(end).await
     }
 }

@@ -28,13 +28,13 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::nodes::task::DelegatedTask;
 
 /// The time between two polls. Unless a commit is held, a poll uses git and at most one request to the forge's API.
-const POLL_INTERVAL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
+pub(super) const POLL_INTERVAL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
 /// The time between two looks at checks that are running.
 const RUNNING_CHECKS_INTERVAL: Interval = Interval::new("repository_checks", Duration::from_secs(30));
 /// The time limit of a task. Whoever connects a repository waits for one or two tasks.
 const TASK_TIMEOUT: Duration = Duration::from_secs(40);
 /// The longest pause that a forge can demand. The limits of forges count by the hour.
-const PAUSE_MAX: Duration = Duration::from_hours(1);
+pub(super) const PAUSE_MAX: Duration = Duration::from_hours(1);
 
 /// Looks at repositories; clones share their state.
 #[derive(Clone, Debug)]

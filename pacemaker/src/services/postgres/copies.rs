@@ -76,10 +76,6 @@ UNION ALL SELECT format('ALTER %s %s', CASE
 /// A query for whether the current database has rows that are not in the log, and so not in a base backup.
 const HAS_UNLOGGED_QUERY: &str = "SELECT EXISTS (SELECT FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r')";
 
-/// A query for the statements that analyze the application's tables.
-const ANALYZE_QUERY: &str = "SELECT format('ANALYZE %s', oid::regclass) FROM pg_class \
-    WHERE oid >= 16384 AND relkind IN ('r', 'm', 'p') AND relpersistence <> 't'";
-
 /// The administrator's session on a managed server, for work on its copies.
 pub(crate) struct LiveServer {
     request: ServiceRequest,
@@ -126,15 +122,6 @@ impl LiveServer {
     pub(crate) async fn has_unlogged_tables(&self) -> io::Result<bool> {
         let database = connect_to(self.database(), &self.request).await?;
         Ok(database.query_one(HAS_UNLOGGED_QUERY, &[]).await.map_err(|error| io_error(&error))?.get(0))
-    }
-
-    /// Gathers the planner's statistics for the application's tables.
-    pub(crate) async fn analyze(&self) -> io::Result<()> {
-        let database = connect_to(self.database(), &self.request).await?;
-        for row in database.query(ANALYZE_QUERY, &[]).await.map_err(|error| io_error(&error))? {
-            database.batch_execute(row.get::<_, &str>(0)).await.map_err(|error| io_error(&error))?;
-        }
-        Ok(())
     }
 
     /// Creates the database for a dump that begins with `head`. The dump may grant privileges to the other roles of

@@ -175,6 +175,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("put", repositories::RENEW.path, User(Developer)),
     ("get", repositories::VIEW.path, User(Developer)),
     ("post", repositories::FETCH.path, User(Developer)),
+    ("post", repositories::FETCH_PREVIEW.path, User(Developer)),
     ("delete", repositories::DISCONNECT.path, User(Developer)),
     ("post", repositories::HOOK.path, Everyone),
     ("get", git::REFERENCES.path, Anywhere(Developer)),

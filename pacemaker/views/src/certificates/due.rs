@@ -7,6 +7,7 @@ use common::api::network::TRIAL_APPLICATION;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::certificates::hostnames::{self, WEEK, certified_hostnames_of, is_within_week};
+use pacemaker_core::certificates::previews;
 use pacemaker_core::records::certificates::{Authority, ByName, KnownCertificate, Origin};
 use pacemaker_core::routes::table::api_hostnames;
 
@@ -20,6 +21,10 @@ const REPLACED_BEFORE: Span = Span::seconds(3600);
 /// The number of first certificates per week for generated hostnames. Let's Encrypt signs 50 a week for the hostnames
 /// of a domain, and this leaves some for hostnames that users chose.
 const GENERATED_PER_WEEK: usize = 25;
+
+/// The number of certificates per week for previews, which is enough for 375 of them. Together with the generated
+/// hostnames, this leaves ten for hostnames that users chose.
+const PREVIEW_ORDERS_PER_WEEK: usize = 15;
 
 /// The longest pause after a refusal. If a pause seems longer, the clock that recorded it was ahead.
 const DELAY_MAX: Span = Span::seconds(24 * 3600);
@@ -63,6 +68,7 @@ pub(crate) fn certified_hostnames(state: &State) -> BTreeSet<String> {
         .values()
         .flat_map(|application| certified_hostnames_of(state, application))
         .chain(api_hostnames(state))
+        .chain(previews::needed_orders(state))
         .collect()
 }
 
@@ -84,10 +90,11 @@ pub fn due_certificates(state: &State, now: Timestamp) -> Vec<DueCertificate> {
 fn needed_certificates(state: &State, now: Timestamp) -> NeededCertificates {
     let certificates = state.certificates();
     let by_name = certificates.by_name();
-    let (mut due, generated): (Vec<_>, Vec<_>) = certified_hostnames(state)
+    let (for_previews, others): (Vec<_>, Vec<_>) = certified_hostnames(state)
         .into_iter()
         .filter_map(|name| due(state, name, &by_name, now))
-        .partition(|certificate| !certificate.is_generated);
+        .partition(|certificate| previews::is_for_previews(state, &certificate.name));
+    let (mut due, generated): (Vec<_>, Vec<_>) = others.into_iter().partition(|certificate| !certificate.is_generated);
 
     // Only the first certificates of generated hostnames are rationed, not their renewals.
     let mut remaining = match &certificates.authority {
@@ -97,7 +104,7 @@ fn needed_certificates(state: &State, now: Timestamp) -> NeededCertificates {
             GENERATED_PER_WEEK.saturating_sub(recent)
         }
     };
-    let (allowed, deferred): (Vec<_>, Vec<_>) = generated.into_iter().partition(|certificate| {
+    let (allowed, mut deferred): (Vec<_>, Vec<_>) = generated.into_iter().partition(|certificate| {
         let is_first = by_name.of(&certificate.name).is_none_or(|best| best.has_old_signer);
         let is_allowed = !is_first || remaining > 0;
         remaining = remaining.saturating_sub(usize::from(is_first));
@@ -105,7 +112,18 @@ fn needed_certificates(state: &State, now: Timestamp) -> NeededCertificates {
     });
 
     due.extend(allowed);
+    if may_order_for_previews(state, now) { &mut due } else { &mut deferred }.extend(for_previews);
     NeededCertificates { due, deferred }
+}
+
+/// False once previews have used their share of an authority's weekly limit.
+fn may_order_for_previews(state: &State, now: Timestamp) -> bool {
+    let is_recent_order = |certificate: &&KnownCertificate| {
+        is_within_week(certificate.from, now)
+            && certificate.names.iter().any(|name| previews::is_for_previews(state, name))
+    };
+    !previews::are_shared(state)
+        || state.certificates().known.values().filter(is_recent_order).count() < PREVIEW_ORDERS_PER_WEEK
 }
 
 /// Hostnames without a certificate for which the authority is not asked yet, with the reason.

@@ -7,7 +7,7 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::records::certificates::{Authority, KnownCertificate, Origin};
 use pacemaker_core::routes::domains;
-use pacemaker_core::routes::hostnames::{cluster_hostnames, current_hostnames};
+use pacemaker_core::routes::hostnames::{cluster_hostnames, current_hostnames, short_hostnames};
 
 use crate::certificates::due::{certified_hostnames, waiting_certificates};
 use crate::routes;
@@ -107,10 +107,11 @@ pub fn domains_view(state: &State, application: ApplicationId) -> Option<Vec<Dom
     let by_name = state.certificates().by_name();
     let served = version.types().filter(|spec| spec.is_public()).flat_map(|spec| {
         current_hostnames(state, application, version, spec).into_iter().enumerate().map(|(position, name)| {
-            // The generated hostnames come first, one for each hostname of the cluster.
+            // The generated hostnames come first, one for each hostname of the cluster, or two in a preview.
+            let short = short_hostnames(state, application, &spec.name).count();
             let source = if spec.hostnames.iter().any(|hostname| hostname.as_str() == name) {
                 DomainSource::Manifest
-            } else if position < cluster_hostnames(state).count() {
+            } else if position < cluster_hostnames(state).count().saturating_add(short) {
                 DomainSource::Cluster
             } else {
                 DomainSource::Added

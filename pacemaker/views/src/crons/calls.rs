@@ -14,7 +14,7 @@ use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::crons::RunPhase;
 use pacemaker_core::records::crons::decision::CronGrant;
 use pacemaker_core::records::instances::{Exposure, Instance};
-use pacemaker_core::routes::hostnames::{cluster_hostnames, type_hostnames};
+use pacemaker_core::routes::hostnames::{cluster_hostnames, shown_hostnames};
 
 use crate::services;
 
@@ -194,7 +194,7 @@ pub(crate) fn internal_host(
     }
 
     cluster_hostnames(state)
-        .zip(type_hostnames(state, application, &spec.name))
+        .zip(shown_hostnames(state, application, &spec.name))
         .find(|(cluster_hostname, _)| version.former_hostname.as_ref().is_none_or(|former| former == cluster_hostname))
         .map(|(_, generated)| generated)
 }

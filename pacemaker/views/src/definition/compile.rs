@@ -9,17 +9,22 @@ use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key, is_application_key};
 use common::manifest::{self, CheckedManifest, Notice};
 use common::suggestions::SKIP_IN_PREVIEWS;
+use common::time::Span;
 use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 use pacemaker_core::State;
 use pacemaker_core::command::{Define, Rejection, RejectionCode};
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::definition::invalid;
+use pacemaker_core::lookups::previews::roles::role_of;
 use pacemaker_core::records::definitions::Definition;
 
 use crate::definition;
 use crate::managed_servers::settings;
 use crate::nodes::offers;
 use crate::toolchains::{self, Inheritance};
+
+/// The time for which a preview's workers and private types outlast its last awake public instance.
+const FOLLOWER_SLEEP: Span = Span::seconds(60);
 
 /// The command that gives an application a definition. Images whose tags are new must still be pinned.
 ///
@@ -85,7 +90,8 @@ fn compile(
     }
 
     drop_hostnames(state, workspace, &mut spec);
-    skip_background_work(state, workspace, &mut spec);
+    fit_to_preview(state, workspace, &mut spec);
+    leave_out_standbys(state, workspace, &mut spec);
     spec.add_kept_paths(&[&code.spec.keep, kept_paths, &definition.keep].concat()).map_err(invalid)?;
     if code.spec.overlaps_on_uploads() {
         spec.allow_overlap_on_uploads();
@@ -120,13 +126,36 @@ pub(crate) fn drop_hostnames(state: &State, workspace: &WorkspaceStub, spec: &mu
     })
 }
 
-/// Leaves out the marked workers and crons of a preview, which may have the secrets of production. A number from
-/// `pm scale` still applies.
-pub(crate) fn skip_background_work(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) -> Option<Notice> {
-    if !state.workspace_by_stub(workspace)?.tags.contains_key(PREVIEW_OF) {
-        return None;
+/// Gives each type of a preview at most one instance, which sleeps. A number from `pm scale` still applies.
+pub(crate) fn fit_to_preview(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) -> Option<Notice> {
+    let (original, _) = role_of(state, state.workspace_by_stub(workspace)?.id)?;
+    let sleep = original.previews.options.sleep_or_default();
+    let gets_requests =
+        |instance_type: &InstanceTypeSpec| instance_type.is_public() || instance_type.static_files.is_some();
+    let follower_sleep = if spec.instance_types.iter().any(gets_requests) { sleep.min(FOLLOWER_SLEEP) } else { sleep };
+
+    for instance_type in &mut spec.instance_types {
+        let longest = if gets_requests(instance_type) { sleep } else { follower_sleep };
+        instance_type.sleep = Some(instance_type.sleep.map_or(longest, |own| own.min(longest)));
+        instance_type.quantity = instance_type.quantity.min(1);
+        instance_type.scale = None;
     }
 
+    skip_background_work(spec)
+}
+
+/// Removes the standbys of a preview, whose data is not worth a second server.
+pub(crate) fn leave_out_standbys(state: &State, workspace: &WorkspaceStub, spec: &mut VersionSpec) {
+    if state.workspace_by_stub(workspace).is_some_and(|workspace| role_of(state, workspace.id).is_some()) {
+        spec.standby = false;
+        for service in &mut spec.services {
+            service.standby = false;
+        }
+    }
+}
+
+/// Leaves out the workers and crons that a manifest has marked.
+fn skip_background_work(spec: &mut VersionSpec) -> Option<Notice> {
     let mut names = Vec::new();
     for instance_type in &mut spec.instance_types {
         if !instance_type.env.contains_key(SKIP_IN_PREVIEWS) {
@@ -136,17 +165,12 @@ pub(crate) fn skip_background_work(state: &State, workspace: &WorkspaceStub, spe
         instance_type.crons.clear();
         if instance_type.standalone {
             instance_type.quantity = 0;
-            // Its minimum would start the worker.
-            instance_type.scale = None;
         }
         names.push(format!("`{}`", instance_type.name));
     }
 
     (!names.is_empty()).then(|| {
-        let message = format!(
-            "a preview does not start the background work of {}, because it may have the secrets of production",
-            names.join(", ")
-        );
+        let message = format!("a preview does not start the background work of {}", names.join(", "));
         Notice::general("instances", message)
     })
 }

@@ -9,6 +9,7 @@ use common::application::{CronKey, CronSpec, InstanceTypeSpec, ServiceSpec};
 use common::id::ServiceName;
 use common::manifest::added_cron::NewCron;
 use common::manifest::service::{ATTACHED, FILESYSTEM, PARAMETERS};
+use common::previews::PreviewOptions;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::definition::invalid;
 use pacemaker_core::definition::operations::{merge, union};
@@ -77,6 +78,7 @@ pub fn export(definition: Definition) -> ApplicationDocument {
         preview_variables,
         preview_secrets,
         preview_scrub: previews.scrub,
+        preview_options: Some(previews.options).filter(|options| *options != PreviewOptions::default()),
         stopped: stopped.filter(|stopped| *stopped <= Stopped::Background),
     }
 }
@@ -147,6 +149,7 @@ pub fn applied(
         previews: Previews {
             variables: import_variables(definition.previews.variables, document.preview_variables),
             scrub: document.preview_scrub.or(definition.previews.scrub),
+            options: document.preview_options.unwrap_or(definition.previews.options),
         },
         stopped: document.stopped.or(definition.stopped),
     })
@@ -176,7 +179,7 @@ fn pruned(mut definition: Definition, document: &ApplicationDocument) -> Definit
         drains: definition.drains,
         channels: definition.channels,
         repository: if document.repository.is_some() { definition.repository } else { None },
-        previews: Previews { variables: definition.previews.variables, scrub: None },
+        previews: Previews { variables: definition.previews.variables, ..Previews::default() },
         stopped: None,
     }
 }

@@ -1,117 +1,182 @@
-//! Derives the definitions of previews from their originals, and checks the commands that scrub their data.
+//! Derives the definitions of previews, of their template, and of the copy in which the data is scrubbed.
 
 pub(crate) mod addresses;
+pub mod inheritance;
 
-use common::id::{ApplicationId, WorkspaceStub};
-use common::manifest::service::PARAMETERS;
+use std::collections::BTreeMap;
+
+use common::api::definitions::Stopped;
+use common::application::{ReleaseSpec, ShellScript, VersionSpec};
+use common::id::{ApplicationId, WorkspaceId, WorkspaceStub};
+use common::protocol::Feature;
 use common::settings::VariableName;
 use pacemaker_core::command::{Define, Rejection};
 use pacemaker_core::definition::define::Operation;
-use pacemaker_core::definition::{invalid, operations, variable_name};
+use pacemaker_core::definition::invalid;
+use pacemaker_core::definition::operations::{self, add_services, merge, union};
+use pacemaker_core::definition::previews::DATA_COMMAND_TIMEOUT;
 use pacemaker_core::instances::progress::is_type_settled;
-use pacemaker_core::lookups::backups;
+use pacemaker_core::lookups::air_gaps;
 use pacemaker_core::lookups::definitions::definition_of;
-use pacemaker_core::lookups::previews::{self, original_of};
+use pacemaker_core::lookups::previews;
+use pacemaker_core::lookups::previews::roles::{original_of_template, pull_request_of};
+use pacemaker_core::procedures::rehearsing::release::spec_for_copy;
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::records::definitions::{DataSource, Definition};
+use pacemaker_core::records::definitions::{Code, DataSource, Definition, Variables};
+use pacemaker_core::records::previews::DataRecipe;
 use pacemaker_core::{State, managed_servers};
 
-use self::addresses::Production;
-use crate::definition::OpenSecret;
+use self::inheritance::{inherited_definition, production_variables};
 use crate::definition::compile;
 use crate::definition::operations::following;
-use crate::releases::overrides;
 
 /// The idle previews whose originals have changed, each with its workspace.
-pub fn outdated_previews(state: &State, open: OpenSecret<'_>) -> Vec<(ApplicationId, WorkspaceStub)> {
-    state
-        .applications()
-        .values()
-        .filter(|application| application.current.is_some() && application.busy_with().is_none())
-        .filter_map(|preview| {
-            let original = original_of(state, preview).filter(|original| original.repository.is_some())?;
-            let followed = preview.followed.as_deref();
-            // The first comparison spares most previews the decryption of their secrets.
-            let is_outdated = followed != Some(&operations::previewed(definition_of(state, original)))
-                && followed != Some(&next_definition(state, original, Some(preview), open).followed);
-            is_outdated.then_some((original.id, managed_servers::stub_of(state, preview.workspace).ok()?))
-        })
-        .collect()
-}
+pub fn outdated_previews(state: &State) -> Vec<(ApplicationId, WorkspaceStub)> {
+    let mut inherited = BTreeMap::new();
+    let mut outdated = Vec::new();
+    for preview in state.applications().values() {
+        let Some((original, _)) = pull_request_of(state, preview) else { continue };
+        if preview.current.is_none() || preview.busy_with().is_some() || original.repository.is_none() {
+            continue;
+        }
 
-/// A preview after it has followed its original.
-struct NextDefinition {
-    /// The preview's definition.
-    wanted: Definition,
-    /// What the preview has taken from its original.
-    followed: Definition,
-    /// True if following would give it production's address of an outside database or queue.
-    is_held: bool,
-}
-
-fn next_definition(
-    state: &State,
-    original: &Application,
-    preview: Option<&Application>,
-    open: OpenSecret<'_>,
-) -> NextDefinition {
-    let present = preview.map(|preview| definition_of(state, preview)).unwrap_or_default();
-    let old = preview.and_then(|preview| preview.followed.clone()).unwrap_or_default();
-    let new = operations::previewed(definition_of(state, original));
-
-    let wanted = following(present.clone(), &old, new.clone());
-    let is_held = !Production::new(state, original, open).shared_addresses(&wanted, Some(&new)).is_empty();
-    if !is_held || present.code.is_none() {
-        return NextDefinition { wanted, followed: new, is_held };
+        let wanted = inherited.entry(original.id).or_insert_with(|| inherited_definition(state, original));
+        if preview.followed.as_deref() != Some(wanted) || has_secrets_of_production(state, preview) {
+            outdated.extend(managed_servers::stub_of(state, preview.workspace).ok().map(|stub| (original.id, stub)));
+        }
     }
-
-    // Other changes would make a release, and so run the branch's migrations against production.
-    let followed = Definition { access: new.access, error_pages: new.error_pages, ..(*old).clone() };
-    NextDefinition { wanted: following(present, &old, followed.clone()), followed, is_held }
+    outdated
 }
 
-/// The command that creates the preview in a workspace, or brings it up to date.
+/// Upgrade from format 7: its previews got the secrets of their original's workspace.
+fn has_secrets_of_production(state: &State, preview: &Application) -> bool {
+    let is_from_production = |version: &Version| {
+        let own = workspace_secret_names(state, preview.workspace);
+        version.workspace_secrets.keys().any(|name| !own.contains(&name))
+    };
+    state.supports(Feature::SafePreviews) && preview.current_version().is_some_and(is_from_production)
+}
+
+fn workspace_secret_names(state: &State, workspace: WorkspaceId) -> Vec<&VariableName> {
+    state.workspace_records().get(&workspace).into_iter().flat_map(|workspace| &workspace.secrets).collect()
+}
+
+/// The command that gives a new preview or template the settings of its original, or brings a preview up to date.
 ///
 /// # Errors
-/// If the original's settings do not fit the branch, or its data cannot be copied safely.
-pub fn define_preview(
-    state: &State,
-    original: ApplicationId,
-    workspace: &WorkspaceStub,
-    open: OpenSecret<'_>,
-) -> Result<Define, Rejection> {
-    let application = state.find_application(original)?;
-    let name = &application.name;
-    let definition = definition_of(state, application);
-    let preview = state.deployed_to(workspace, name);
-    let NextDefinition { mut wanted, followed, is_held } = next_definition(state, application, preview, open);
+/// If the original's settings do not fit the branch.
+pub fn follow_original(state: &State, original: ApplicationId, workspace: &WorkspaceStub) -> Result<Define, Rejection> {
+    let original = state.find_application(original)?;
+    let preview = state.deployed_to(workspace, &original.name);
+    let present = preview.map(|preview| definition_of(state, preview)).unwrap_or_default();
+    let old = preview.and_then(|preview| preview.followed.clone()).unwrap_or_default();
+    let new = inherited_definition(state, original);
 
-    // The scrubbing command must not reach production either. The deployment of the branch then reports the reason.
-    let may_copy = !is_held && preview.is_none_or(|preview| preview.versions.is_empty());
-    if may_copy && definition.previews.scrub.is_some() && !backups::copied_services(state, application).is_empty() {
-        check_scrub(state, application, &definition)?;
-        wanted.code = definition.code;
-        return compile::define(state, workspace, name, wanted, Operation::Transfer(DataSource::Previewed(original)));
+    let mut wanted = following(present, &old, new.clone());
+    if preview.is_some_and(|preview| has_secrets_of_production(state, preview))
+        && let Some(code) = &mut wanted.code
+    {
+        code.workspace_secrets.clear();
     }
-
-    compile::define(state, workspace, name, wanted, Operation::Follow(Box::new(followed)))
+    compile::define(state, workspace, &original.name, wanted, Operation::Follow(Box::new(new)))
 }
 
-/// True if the preview in a workspace is idle, and its next deployment would get no address of production.
-pub fn has_own_addresses(
+/// Like [`follow_original`], for a template that is built without being started.
+///
+/// # Errors
+/// If the original is gone.
+pub fn follow_stopped(state: &State, original: ApplicationId, workspace: &WorkspaceStub) -> Result<Define, Rejection> {
+    let mut define = follow_original(state, original, workspace)?;
+    define.wanted.stopped = Some(Stopped::All);
+    Ok(define)
+}
+
+/// The command that gives a new preview the code and the data of a template, over which its branch is then deployed.
+/// `generated` has new values for the secrets of [`inheritance::generated_secrets`].
+///
+/// # Errors
+/// If the preview's settings do not fit that code.
+pub fn clone_template(
+    state: &State,
+    preview: &Application,
+    template: &Application,
+    generated: Variables,
+) -> Result<Define, Rejection> {
+    let own = definition_of(state, preview);
+    let of_template = definition_of(state, template);
+    let wanted = Definition {
+        code: of_template.code,
+        variables: merge(generated, own.variables),
+        services: add_services(own.services, of_template.services),
+        keep: union(own.keep, of_template.keep),
+        ..own
+    };
+
+    let workspace = managed_servers::stub_of(state, preview.workspace)?;
+    compile::define(state, &workspace, &preview.name, wanted, Operation::Transfer(DataSource::Template(template.id)))
+}
+
+/// The command that loads the data of a scrubbed copy or an earlier template into a template.
+///
+/// # Errors
+/// If its workspace is gone.
+pub fn fill_template(state: &State, template: &Application, source: DataSource) -> Result<Define, Rejection> {
+    let workspace = managed_servers::stub_of(state, template.workspace)?;
+    compile::define(state, &workspace, &template.name, definition_of(state, template), Operation::Transfer(source))
+}
+
+/// The command that copies production's release and data into a workspace without a way out, and scrubs them there.
+///
+/// # Errors
+/// If production has no release, or no node can isolate it.
+pub fn copy_for_scrubbing(
     state: &State,
     original: &Application,
     workspace: &WorkspaceStub,
-    open: OpenSecret<'_>,
-) -> bool {
-    match state.deployed_to(workspace, &original.name) {
-        Some(preview) if preview.busy_with().is_some() => false,
-        // A running preview must follow its original first. Other previews do that when they are fetched.
-        Some(preview) if preview.current.is_some() => Production::new(state, original, open)
-            .shared_addresses(&definition_of(state, preview), preview.followed.as_deref())
-            .is_empty(),
-        preview => !next_definition(state, original, preview, open).is_held,
-    }
+) -> Result<Define, Rejection> {
+    let current = original.current_version().ok_or_else(|| invalid("production has no current release"))?;
+    let spec = spec_for_copy(state, original, current);
+    air_gaps::check_nodes(state, &spec)?;
+
+    let definition = Definition { variables: production_variables(state, original), ..definition_of(state, original) };
+    let wanted = Definition {
+        code: Some(Code { spec: Box::new(spec), ..current.code() }),
+        // The spec already has them, each as a service of the copy's own.
+        services: Vec::new(),
+        ..operations::previewed(definition)
+    };
+
+    Ok(Define {
+        workspace: workspace.clone(),
+        application: original.name.clone(),
+        before: Box::default(),
+        wanted: Box::new(wanted),
+        operation: Operation::Transfer(DataSource::Previewed(original.id)),
+        cron_key: None,
+        observation: None,
+        undeletes: None,
+    })
+}
+
+/// Adds the seeding command to the release commands of a template. Any other template needs no migrations, because its
+/// data brings its schema.
+pub(crate) fn fit_to_template(state: &State, application: &Application, spec: &mut VersionSpec) {
+    let attempt =
+        original_of_template(state, application).and_then(|original| original.preview_records.attempt.as_ref());
+    let Some(attempt) = attempt else { return };
+
+    let DataRecipe::Seed(command) = &attempt.template.inputs.recipe else {
+        spec.release = None;
+        return;
+    };
+    let release = spec.release.get_or_insert_with(|| ReleaseSpec {
+        script: ShellScript { commands: Vec::new() },
+        instance_type: spec.instance_types.first().map(|first| first.name.clone()),
+        timeout: DATA_COMMAND_TIMEOUT,
+        env: BTreeMap::new(),
+    });
+    release.script.commands.push(command.clone());
+    release.timeout = release.timeout.max(DATA_COMMAND_TIMEOUT);
 }
 
 /// True while a scrubbing command must wait for private servers to start.
@@ -119,39 +184,4 @@ pub(crate) fn awaits_scrub_servers(state: &State, application: &Application, ver
     version.types().any(|spec| {
         previews::serves_scrub(state, application, version, spec) && !is_type_settled(state, application, version, spec)
     })
-}
-
-/// Refuses a scrubbing command that would evidently reach live data instead of the copy.
-///
-/// # Errors
-/// Names the variable or service that leads there.
-pub fn check_scrub(state: &State, application: &Application, definition: &Definition) -> Result<(), Rejection> {
-    let service_variables = overrides::service_variables(state, application, application.current_version());
-    let settings = definition.variables.keys().map(|key| variable_name(key));
-    let inherited = definition.types().flat_map(|spec| spec.env.keys()).map(String::as_str);
-    let secrets = definition.code.iter().flat_map(|code| code.workspace_secrets.keys()).map(VariableName::as_str);
-
-    let variable = settings
-        .chain(inherited)
-        .chain(secrets)
-        .filter(|name| {
-            definition
-                .previews
-                .variables
-                .get(*name)
-                .is_none_or(|for_previews| Some(for_previews) == definition.variables.get(*name))
-        })
-        .find(|name| *name == "DATABASE_URL" || service_variables.contains_key(*name));
-
-    let reason = if let Some(name) = variable {
-        format!(
-            "`{name}`: give previews their own with `pm repository previews {} {name}`",
-            state.application_argument(application.id)
-        )
-    } else if let Some(service) = definition.used_services().find(|service| service.plugin.as_str() == PARAMETERS) {
-        format!("the outside service `{}`", service.name)
-    } else {
-        return Ok(());
-    };
-    Err(invalid(format!("the scrubbing command could reach live data through {reason}")))
 }

@@ -22,7 +22,7 @@ use pacemaker_core::releases::change::settings_to_copy;
 use pacemaker_core::workspaces::lifecycle::find_workspace;
 
 use crate::definition::builds::{TargetRelease, rebuild_reason};
-use crate::definition::{compile, operations};
+use crate::definition::{compile, operations, previews};
 use crate::deployment::{CodeSource, DeploymentError, DeploymentRequest, DerivedDeployment, Surroundings};
 use crate::nodes::offers;
 use crate::releases::required::check_required;
@@ -128,7 +128,7 @@ impl<'a> Draft<'a> {
             self.spec = checked.spec;
             scaled = checked.scaled;
         }
-        self.notices.extend(compile::skip_background_work(self.state, &self.request.workspace, &mut self.spec));
+        self.notices.extend(compile::fit_to_preview(self.state, &self.request.workspace, &mut self.spec));
 
         for spec in &mut self.spec.instance_types {
             if scaled.contains(&spec.name) || spec.scale.is_some() {
@@ -154,6 +154,8 @@ impl<'a> Draft<'a> {
         }
 
         self.notices.extend(compile::drop_hostnames(state, &self.request.workspace, &mut self.spec));
+        compile::leave_out_standbys(state, &self.request.workspace, &mut self.spec);
+        previews::fit_to_template(state, &self.application, &mut self.spec);
     }
 
     /// Builds the code of another workspace again, if its package may contain that workspace's values.

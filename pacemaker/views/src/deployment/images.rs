@@ -184,7 +184,9 @@ struct ImageSettings(Variables);
 
 impl ImageSettings {
     fn of(state: &State, application: &Application, settings: &Variables) -> Self {
-        let shared = previews::home_workspace(state, application)
+        let shared = state
+            .workspace_records()
+            .get(&previews::variables_workspace(state, application))
             .into_iter()
             .flat_map(|workspace| &workspace.variables)
             .map(|(name, text)| (name.to_string(), Value::Plain(text.clone())));

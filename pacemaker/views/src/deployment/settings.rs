@@ -124,7 +124,9 @@ fn would_hide_shared(draft: &Draft<'_>, import: &NewSetting) -> bool {
     let state = draft.state;
     let application = &draft.application;
     application.current_version().is_some_and(|current| {
-        previews::home_workspace(state, application)
+        state
+            .workspace_records()
+            .get(&previews::variables_workspace(state, application))
             .is_some_and(|workspace| workspace.variables.contains_key(&import.name))
             || policy::secrets_from_workspace(state, application, &current.spec).contains_key(&import.name)
             || overrides::service_variables(state, application, Some(current)).contains_key(import.name.as_str())

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::InstanceTypeSpec;
 use common::application::image::{ImageSpec, RegistryAccess};
-use common::assignment::{AssignedBuild, AssignedInstance, AssignedRun, Assignment, PackageReference, Subject};
+use common::assignment::{
+    AssignedBuild, AssignedInstance, AssignedRun, Assignment, PackageReference, PreviewBuild, Subject,
+};
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
@@ -22,6 +24,8 @@ use pacemaker_core::data::standbys::postgres;
 use pacemaker_core::definition::previews;
 use pacemaker_core::instances::leases::needs_lease;
 use pacemaker_core::limits::BUILD_TIMEOUT;
+use pacemaker_core::lookups::previews::original_of;
+use pacemaker_core::lookups::previews::roles::last_template;
 use pacemaker_core::lookups::{air_gaps, confinement};
 use pacemaker_core::procedures::rehearsing::release::release_for_build;
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
@@ -278,12 +282,19 @@ fn assigned_build(state: &State, job: JobId) -> Option<AssignedBuild> {
         filters_calls: confinement.system_calls,
         // The cache of another node is older than the last build, and may have older packages.
         is_clean: prepare.is_clean || application.last_builder.is_some_and(|last| Some(last) != record.builder),
+        preview: preview_build(state, application),
         is_release_command: false,
         directories: Vec::new(),
         shared_directories: Vec::new(),
         keep: None,
         run: None,
     })
+}
+
+/// Marks the build of a preview or a template, which begins with the cache of the last template.
+fn preview_build(state: &State, application: &Application) -> Option<PreviewBuild> {
+    let template = last_template(state, original_of(state, application)?);
+    Some(PreviewBuild { first_cache: template.map(|template| template.id) })
 }
 
 fn assigned_release(
@@ -343,6 +354,7 @@ fn assigned_command(
         home: version.home(),
         timeout,
         is_clean: false,
+        preview: None,
         is_release_command: false,
         directories: services::directories_of(application, version),
         shared_directories: services::shared_directories(state, application, version),

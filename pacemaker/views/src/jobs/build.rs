@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use common::assignment::{BuildReport, BuildState};
+use common::assignment::{BuildReport, BuildState, PreviewBuild};
 use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::StepName;
@@ -14,6 +14,8 @@ use pacemaker_core::definition::previews::release_type;
 use pacemaker_core::instances::observe::truncate_failure;
 use pacemaker_core::job_steps::StepContext;
 use pacemaker_core::jobs::build::{interruption_failure, is_building};
+use pacemaker_core::lookups::previews::original_of;
+use pacemaker_core::lookups::previews::roles::last_template;
 use pacemaker_core::lookups::suitable_nodes::{self, suits};
 use pacemaker_core::lookups::{kept_paths, migrations};
 use pacemaker_core::records::applications::Application;
@@ -47,23 +49,24 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
     }
 }
 
-/// The jobs that a build waits for on its node. Hearts start builds in the order of their arrival.
+/// The jobs that a build waits for on its node. Hearts start builds in the order of their arrival, but previews last.
 pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId> {
     let Some(node) = state.node_records().get(&node) else {
         return Vec::new();
     };
+    let is_preview = |record: &JobRecord| {
+        let application = state.applications().get(&record.job.application);
+        application.is_some_and(|application| original_of(state, application).is_some())
+    };
 
-    let mut builds: Vec<_> = node
-        .builds
-        .iter()
-        .filter_map(|id| state.job_records().get(id))
-        .filter(|record| record.step() == Some(StepName::Prepare))
-        .map(|record| (record.generation, record.job.id))
-        .collect();
-    builds.sort_unstable();
+    let records = node.builds.iter().filter_map(|id| state.job_records().get(id));
+    let mut builds: Vec<_> = records.filter(|record| record.step() == Some(StepName::Prepare)).collect();
+    builds.sort_unstable_by_key(|record| (record.generation, record.job.id));
+    let (previews, others): (Vec<_>, Vec<_>) = builds.into_iter().partition(|record| is_preview(record));
 
     let at_once = usize::from(node.node.description.builds.at_once);
-    let running: Vec<JobId> = builds.iter().take(at_once).map(|(_, id)| *id).collect();
+    let previews = previews.into_iter().take(PreviewBuild::places(at_once));
+    let running: Vec<JobId> = others.into_iter().chain(previews).take(at_once).map(|record| record.job.id).collect();
     if running.contains(&job) { Vec::new() } else { running }
 }
 
@@ -95,12 +98,14 @@ fn assign_builder(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Option<Acti
     let version = application.versions.get(&record.job.version_number)?;
 
     let nodes = suitable_nodes::builder_nodes(state, &version.spec);
+    let template = original_of(state, application).and_then(|original| last_template(state, original));
+    let node_with_cache = application.last_builder.or_else(|| template?.last_builder);
 
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let has_space = report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));
         let rank = (node.builds.len(), node.instances.len(), node.node.id);
-        let has_cache = application.last_builder == Some(node.node.id);
+        let has_cache = node_with_cache == Some(node.node.id);
         (has_space, node.node.description.builds.is_reserved, has_cache, Reverse(rank))
     })?;
     Some(Action::AssignBuild { job: record.job.id, node: node.node.id, instead_of: record.builder })

@@ -20,6 +20,11 @@ use crate::repositories::held::held_commit;
 /// `repositories::held::held_commit` without the repository's address and errors, which only developers may see.
 pub fn redacted_held_commit(state: &State, id: ApplicationId) -> Option<HeldCommit> {
     let mut held = held_commit(state, id)?;
+    // A commit that only waits for its turn needs no advice.
+    if held.next.is_none() {
+        return Some(held);
+    }
+
     let show = ("show", "has the details");
     let (reason, (verb, effect)) = match held.cause {
         Waiting | FailedChecks | Rollback | ForcePush => (None, ("fetch", "deploys it anyway")),

@@ -74,7 +74,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         recovery [RECOVER]
         registries [ADD REMOVE]
         rehearsals [START SET_LOGIN REMOVE_LOGIN]
-        repositories [FETCH]
+        repositories [FETCH FETCH_PREVIEW]
         routes [TABLE]
         rules [CREATE_TICKET]
         runs [SESSION]

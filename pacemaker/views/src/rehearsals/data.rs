@@ -1,11 +1,14 @@
 //! Chooses the copy of each service that a rehearsal restores: the copy that a recovery would use today.
 
+use common::api::backups::BackupReason;
 use common::api::data_copies::DataCopy;
 use common::api::rehearsals::RehearsedService;
 use common::application::ServiceSpec;
 use common::manifest::service::{PARAMETERS, REDIS};
 use pacemaker_core::State;
 use pacemaker_core::data::backups::nightly::schedule_of;
+use pacemaker_core::definition::transfer::backup_for;
+use pacemaker_core::lookups::previews::roles::original_of_template;
 use pacemaker_core::lookups::{copies, service_kinds};
 use pacemaker_core::procedures::rehearsing::release::plugin_in_copy;
 use pacemaker_core::records::applications::{Application, Version};
@@ -24,6 +27,20 @@ fn choose_source(state: &State, original: &Application, service: &ServiceSpec) -
     let name = &service.name;
     let newest = copies::copies_of(state, original, name).into_iter().find(DataCopy::is_stored);
     let is_redis = service_kinds::kind_of(state, original.id, service).is_some_and(|kind| kind.as_str() == REDIS);
+
+    if original_of_template(state, original).is_some() {
+        // The data of a template never changes, and is as new as its code.
+        let is_copied_as_files = service_kinds::is_copied_as_files(state, original.id, name);
+        let backup = if is_copied_as_files { None } else { backup_for(state, original.id, name, BackupReason::Clone) };
+        let has_data = is_copied_as_files || backup.is_some();
+        let at = original.current_version().map(|version| version.migrated_at.unwrap_or(version.created));
+        return RehearsedService {
+            service: name.clone(),
+            at: if has_data { at } else { None },
+            backup,
+            is_cache: !has_data,
+        };
+    }
 
     RehearsedService {
         service: name.clone(),

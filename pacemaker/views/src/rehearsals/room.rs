@@ -9,11 +9,13 @@ use common::size::ByteSize;
 use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
+use pacemaker_core::lookups::previews::roles::original_of_template;
+use pacemaker_core::lookups::rehearsals::running_rehearsals;
 use pacemaker_core::lookups::suitable_nodes::instance_nodes;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::procedures::rehearsing::release::runs_in_copy;
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::records::rehearsals::RunningRehearsal;
+use pacemaker_core::records::rehearsals::{RehearsalStage, RunningRehearsal};
 
 use crate::rehearsals::data::restored_size;
 
@@ -85,6 +87,12 @@ pub fn reason_to_stop(state: &State, reports: &NodeReports, work: &RunningRehear
         return Some("its copy was deleted".to_owned());
     }
 
+    let is_waiting =
+        |other: &RunningRehearsal| other.stage == RehearsalStage::Planning && !is_for_pull_request(state, other);
+    if is_for_pull_request(state, work) && running_rehearsals(state).any(is_waiting) {
+        return Some("it gave way to a rehearsal for production".to_owned());
+    }
+
     let limit = work.order.time_limit.unwrap_or(TIME_LIMIT_DEFAULT);
     if now.since(created) >= limit {
         return Some(format!("it has reached its time limit of {limit}, which `--time-limit` changes"));
@@ -92,6 +100,11 @@ pub fn reason_to_stop(state: &State, reports: &NodeReports, work: &RunningRehear
 
     let shortage = || nodes_of_copy(state, work).into_iter().find_map(|node| describe_shortage(state, reports, node));
     describe_lost_node(state, work).or_else(shortage)
+}
+
+/// True for a rehearsal on the template of previews.
+pub(super) fn is_for_pull_request(state: &State, work: &RunningRehearsal) -> bool {
+    state.applications().get(&work.original).is_some_and(|original| original_of_template(state, original).is_some())
 }
 
 /// The reason if a node of the copy is silent, or has been away. Failures then say nothing about the release.

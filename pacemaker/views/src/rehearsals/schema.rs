@@ -23,7 +23,7 @@ pub fn compare(before: &Schemas, after: &Schemas) -> Vec<SchemaChange> {
                 database: database.clone(),
                 name: SchemaName { table: table.clone(), column: column.cloned() },
                 kind,
-                rows: new.and_then(|new| lost_rows(old, new)).filter(|_| kind == SchemaChangeKind::LostRows),
+                rows: if kind == SchemaChangeKind::LostRows { new.and_then(|new| lost_rows(old, new)) } else { None },
                 named_in: None,
                 is_accepted: false,
                 is_problem: true,

@@ -115,8 +115,8 @@ pub fn release_command_time(state: &State, work: &RunningRehearsal) -> Option<Sp
 fn judge(mut report: Rehearsal, failure: Option<&StageFailure>, order: &RehearsalOrder) -> Rehearsal {
     // An application without pages, such as a worker, can only show with a command that it works.
     let is_shown_by_command = report.pages.is_empty() && order.command.is_some() && failure.is_none();
-    let gap_in_current = missing_in_current(&report.pages).filter(|_| !is_shown_by_command);
-    let gap_in_new = missing_in_new(&report.pages).filter(|_| !is_shown_by_command);
+    let gap_in_current = if is_shown_by_command { None } else { missing_in_current(&report.pages) };
+    let gap_in_new = if is_shown_by_command { None } else { missing_in_new(&report.pages) };
 
     let recovery_problems = recovery_problems(&report);
     if !recovery_problems.is_empty() || gap_in_current.is_some() {

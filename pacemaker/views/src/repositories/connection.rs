@@ -1,69 +1,13 @@
-//! The fetches that are due, and a connected repository as the API shows it.
-
-use std::collections::BTreeMap;
+//! A connected repository as the API shows it.
 
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::id::ApplicationId;
 use pacemaker_core::State;
-use pacemaker_core::command::WantFetch;
-use pacemaker_core::records::repositories::{BRANCH, PendingFetch, Repository};
+use pacemaker_core::records::repositories::{BRANCH, Repository};
 
+use crate::previews::queue::describe_wait;
+use crate::previews::view::previews_view;
 use crate::repositories::held::held_commit;
-
-/// A fetch that the leader must carry out.
-#[derive(Clone, Debug)]
-pub struct DueFetch {
-    /// The application.
-    pub application: ApplicationId,
-    /// [`BRANCH`], or the number of a pull request.
-    pub pull_request: u64,
-    /// The request.
-    pub wanted: PendingFetch,
-}
-
-/// The fetches that the leader must carry out.
-pub fn due_fetches(state: &State) -> Vec<DueFetch> {
-    let mut due = Vec::new();
-    for application in state.applications().values() {
-        let Some(repository) = &application.repository else {
-            continue;
-        };
-        due.extend(repository.wanted.iter().map(|(pull_request, wanted)| DueFetch {
-            application: application.id,
-            pull_request: *pull_request,
-            wanted: wanted.clone(),
-        }));
-    }
-    due
-}
-
-/// The requests of the pull requests whose last fetch was held back, unless another fetch is pending.
-pub fn held_fetches(state: &State) -> Vec<WantFetch> {
-    let mut requests = Vec::new();
-    for application in state.applications().values() {
-        let Some(repository) = application.repository.as_ref().filter(|repository| repository.has_previews) else {
-            continue;
-        };
-
-        // A later result replaces an earlier one.
-        let last_results: BTreeMap<_, _> = repository.fetches.iter().map(|fetch| (fetch.pull_request, fetch)).collect();
-        for (pull_request, result) in last_results {
-            if let Some(held) = &result.held
-                && !repository.wanted.contains_key(&pull_request)
-            {
-                requests.push(WantFetch {
-                    application: application.id,
-                    pull_request,
-                    branch: held.branch.clone(),
-                    is_closed: false,
-                    forge: held.forge,
-                    has_consent: false,
-                });
-            }
-        }
-    }
-    requests
-}
 
 /// The repository as the API shows it. `hook` is the URL for webhooks.
 pub fn describe_repository(
@@ -85,6 +29,12 @@ pub fn describe_repository(
         error: record.error.clone(),
     });
 
+    let original = state.applications().get(&application);
+    let waits = repository
+        .wanted
+        .keys()
+        .filter_map(|number| Some((source(*number), describe_wait(state, original?, *number)?)));
+
     RepositoryView {
         url: repository.url.clone(),
         branch: repository.branch.clone(),
@@ -101,5 +51,7 @@ pub fn describe_repository(
         hook_forge: repository.watch.hook_forge,
         hook_failure: None,
         not_live: held_commit(state, application).map(|held| held.to_string()),
+        waits_for: waits.collect(),
+        previews: if repository.has_previews { original.map(|original| previews_view(state, original)) } else { None },
     }
 }

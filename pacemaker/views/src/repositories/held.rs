@@ -11,12 +11,15 @@ use pacemaker_core::records::repositories::{BRANCH, Repository};
 use pacemaker_core::repositories::commits::{self, deployed_commit};
 use pacemaker_core::repositories::watch::last_error;
 
+use crate::previews::queue::describe_wait;
+
 /// Why the newest commit of an application's branch is not live. None if it is live, or is being deployed.
 pub fn held_commit(state: &State, application: ApplicationId) -> Option<HeldCommit> {
     let application = state.applications().get(&application)?;
     let repository = application.repository.as_deref()?;
     if repository.wanted.contains_key(&BRANCH) {
-        return None;
+        let reason = format!("the newest commit waits for {}", describe_wait(state, application, BRANCH)?);
+        return Some(HeldCommit { commit: None, cause: HoldCause::Waiting, reason, next: None });
     }
 
     let name = state.application_argument(application.id);

@@ -6,6 +6,7 @@ use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::health::installer::describe_installer;
+use pacemaker_core::lookups::previews::roles::pull_request_of;
 use pacemaker_core::node_reports::NodeReports;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::routes::hostnames::type_hostname;
@@ -66,9 +67,17 @@ pub(crate) fn describe_routing(state: &State, application: &Application) -> Vec<
         .chain(hold)
         .chain(application.has_installer().then(|| describe_installer(state, application.id)))
         .chain(describe_stopped(state, application))
+        .chain(describe_preview_data(state, application))
         .chain(weights::describe_canary(state, application))
         .chain(describe_dead_paths(state, application))
         .collect()
+}
+
+/// The origin and the age of a preview's data.
+fn describe_preview_data(state: &State, application: &Application) -> Option<String> {
+    let (original, number) = pull_request_of(state, application)?;
+    let data = original.preview_records.pull_requests.get(&number)?.data?;
+    Some(format!("this preview started with {}", data.describe()))
 }
 
 /// The TCP ports of an application on which a router cannot listen.

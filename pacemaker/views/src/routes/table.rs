@@ -13,8 +13,10 @@ use common::routing_table::{Route, RoutingTable, Sleep};
 use common::rules::BackendProtocol;
 use pacemaker_core::State;
 use pacemaker_core::instances::leases;
+use pacemaker_core::lookups::previews::original_of;
 use pacemaker_core::records::applications::{Application, Version};
 use pacemaker_core::records::instances::Instance;
+use pacemaker_core::routes::hostnames::short_hostnames;
 use pacemaker_core::routes::hostnames::{current_hostnames, routed_types, type_hostnames, version_hostname};
 use pacemaker_core::routes::table::{self, api_hostnames};
 
@@ -64,11 +66,29 @@ pub fn sleep_of(state: &State, instance: InstanceId) -> Option<Sleep> {
     table::sleep(state, instance, leases::type_of(state, instance)?.1)
 }
 
+/// Like [`sleep_of`], but none for a preview that is awake, because its crons must not keep it awake.
+pub fn sleep_for_cron(state: &State, instance: InstanceId) -> Option<Sleep> {
+    let record = state.instances().get(&instance)?;
+    let is_preview = original_of(state, state.applications().get(&record.application)?).is_some();
+    if is_preview && !is_asleep(state, record) { None } else { sleep_of(state, instance) }
+}
+
 /// True for an instance that its heart has stopped until the next request. It still counts as running.
 pub(crate) fn is_asleep(state: &State, instance: &Instance) -> bool {
     instance.seen.state == InstanceState::Running
         && instance.seen.pid.is_none()
         && sleep_of(state, instance.id).is_some()
+}
+
+/// True if an instance of the current release runs for visitors, or any instance if the release has no public type.
+pub fn is_awake(state: &State, application: &Application) -> bool {
+    let Some(version) = application.current_version() else { return false };
+    let has_public_type = routed_types(version).next().is_some();
+
+    let watched = version.types().filter(|spec| spec.is_public() || !has_public_type);
+    watched
+        .flat_map(|spec| state.assigned_of_type(version, spec))
+        .any(|instance| instance.seen.state == InstanceState::Running && !is_asleep(state, instance))
 }
 
 /// The hostnames at which a browser reaches a version, each with its type. Wildcards and former names are left out.
@@ -83,8 +103,13 @@ pub(crate) fn reachable_hostnames<'a>(
         .flat_map(|instance_type| {
             let names = if application.current == Some(version.number) {
                 let mut names = current_hostnames(state, application, version, instance_type);
-                for old_name in type_hostnames(state, application, &instance_type.name).skip(1) {
-                    names.retain(|name| *name != old_name);
+                let generated = short_hostnames(state, application, &instance_type.name).chain(type_hostnames(
+                    state,
+                    application,
+                    &instance_type.name,
+                ));
+                for other_name in generated.skip(1) {
+                    names.retain(|name| *name != other_name);
                 }
                 names
             } else {

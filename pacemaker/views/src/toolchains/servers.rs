@@ -91,7 +91,7 @@ fn source_servers(state: &State, id: ApplicationId) -> Option<BTreeMap<ServiceNa
             })?;
             Some(deleted.servers.clone())
         }
-        DataSource::Previewed(_) => None,
+        DataSource::Previewed(_) | DataSource::Scrubbed(_) | DataSource::Template(_) => None,
     }
 }
 

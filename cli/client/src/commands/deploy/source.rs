@@ -7,7 +7,7 @@ use common::repository::ProjectFolder;
 use common::revision::Revision;
 
 use super::{DeployArguments, Deployment, Skip};
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::projects::source::Source;
 use crate::projects::workspace::WorkspaceMember;
 use crate::projects::{revision, workspace};
@@ -72,6 +72,19 @@ impl Deployment {
             deployment.skip_condition = Skip::SameFiles;
         }
         Ok(deployment)
+    }
+
+    /// The directory and the manifest that a deployment of a folder reads, below the directory of its source.
+    pub(crate) fn paths_of_folder(source: &mut Source, folder: &ProjectFolder) -> CommandResult<Vec<PathBuf>> {
+        let root = source.directory.clone();
+        let arguments = DeployArguments { manifest: source.enter(folder)?, ..DeployArguments::default() };
+        let mut deployment = Self::of_source(source, arguments)?;
+        deployment.widen_to_workspace(Some(&root));
+
+        let real_root = root.canonicalize().map_err(|error| CommandError::file(deploy_action(&root), &error))?;
+        let paths = [Some(deployment.arguments.directory), deployment.arguments.manifest].into_iter().flatten();
+        // The files of a compose file are not in the repository's directory, and may come from anywhere in it.
+        Ok(paths.map(|path| root.join(path.strip_prefix(&real_root).unwrap_or_else(|_| Path::new("")))).collect())
     }
 
     /// Accepts the new plan, even if the commit is already current.

@@ -1,4 +1,7 @@
 //! A task of the cluster that talks to a forge: it finds the newest commit, reads its checks, or sets the webhook.
+//! `pull_requests` has the tasks for previews.
+
+mod pull_requests;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -69,12 +72,30 @@ pub(super) async fn run(output: Output) -> CommandResult {
 }
 
 async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut ForgeResult) -> Result<(), ForgeError> {
-    if let ForgeAction::SetHook { url, secret } = action {
-        let api = ForgeApi::find(repository).await?;
-        result.forge = Some(api.forge);
-        return api.set_hook(url, secret.as_ref()).await;
+    match action {
+        ForgeAction::FindCommit | ForgeAction::ReadChecks { .. } => look(repository, action, result).await,
+        ForgeAction::SetHook { url, secret } => {
+            let api = ForgeApi::find(repository).await?;
+            result.forge = Some(api.forge);
+            api.set_hook(url, secret.as_ref()).await
+        }
+        ForgeAction::ListPullRequests { known } => {
+            let api = ForgeApi::find(repository).await?;
+            result.forge = Some(api.forge);
+            api.list_pull_requests(known, &mut result.pull_requests).await
+        }
+        ForgeAction::CompareFolder { branch } => pull_requests::compare_folder(repository, branch, result)
+            .map_err(|error| ForgeError::Git(error.reason.clone())),
+        ForgeAction::SetComment { pull_request, comment, text } => {
+            let api = ForgeApi::find(repository).await?;
+            result.comment = Some(api.set_comment(*pull_request, *comment, text).await?);
+            Ok(())
+        }
     }
+}
 
+/// Finds the newest commit, and reads its checks if the action asks for them.
+async fn look(repository: &FetchTask, action: &ForgeAction, result: &mut ForgeResult) -> Result<(), ForgeError> {
     let commit = newest_commit(repository).map_err(|error| match error.code.as_str() {
         FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
         _ => ForgeError::Git(error.reason.clone()),

@@ -9,6 +9,7 @@ use common::repository::Keys;
 use common::secret::Secret;
 use serde::Serialize;
 
+use super::FetchSource;
 use super::fetch;
 use super::keys::{self, GeneratedKeys, KeyArguments};
 use crate::commands::promote::ApplicationRef;
@@ -127,7 +128,13 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     if generated.is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
-    fetch(connection, ApplicationRef { id, name }, &connection.consent_of_flags(), arguments.detach).await
+    fetch(
+        connection,
+        ApplicationRef { id, name },
+        &FetchSource::Branch(connection.consent_of_flags()),
+        arguments.detach,
+    )
+    .await
 }
 
 /// True if the application is already connected to this address. Then its webhook and keys are kept.

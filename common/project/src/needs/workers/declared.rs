@@ -31,7 +31,6 @@ pub(super) fn adopt(
     let exits = matches!(&process.program, Program::Shell(command) if command.contains("schedule:run"));
     if waits_for_scaling && background.doubt.is_none() && !exits {
         process.quantity = None;
-        process.skip_in_previews();
     }
     Some(process.name.clone())
 }

@@ -149,7 +149,6 @@ fn add_roles(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         let mut process = Process::new(&role.key, program(image.as_ref(), command), &role.place);
         process.is_worker = true;
         process.env = read_variables(source, role, draft);
-        process.skip_in_previews();
         // That daemon needs root, and its crash would fail the deployment.
         if pattern!(r"\bcrond? -f\b").is_match(command) {
             process.quantity = Some(0);

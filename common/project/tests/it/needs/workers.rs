@@ -1,9 +1,8 @@
 //! The workers, schedulers, brokers and keys of frameworks, and the files of Kamal and Vercel.
 
 use common::api::runtimes::RuntimeView;
-use common::application::{InstanceTypeSpec, Overlap, VersionSpec};
+use common::application::{Overlap, VersionSpec};
 use common::manifest::{self, service::REDIS};
-use common::suggestions::SKIP_IN_PREVIEWS;
 use project::{Approach, ComposeOptions, ExistingApplication, ExistingType};
 
 use super::{FLASK, Files, assert_has, check, django, plan_for};
@@ -74,10 +73,6 @@ pub(super) fn planned_quantities(files: &Files<'_>) -> String {
     quantities(&spec_of(files, Approach::LanguageWithPort))
 }
 
-fn is_skipped_in_previews(spec: &InstanceTypeSpec) -> bool {
-    spec.env.contains_key(SKIP_IN_PREVIEWS)
-}
-
 /// H3
 #[test]
 fn celery_gets_a_worker_one_scheduler_and_a_redis() {
@@ -87,7 +82,6 @@ fn celery_gets_a_worker_one_scheduler_and_a_redis() {
 
     assert_eq!(quantities(&spec), "web=1 worker=1 scheduler=1");
     assert_eq!(Vec::from_iter(spec.instance_types.iter().map(|spec| spec.exclusive)), [false, false, true]);
-    assert_eq!(Vec::from_iter(spec.instance_types.iter().map(is_skipped_in_previews)), [false, true, true]);
     check(
         &files,
         &["celery -A shop.celery:app worker", "app beat", "`queue` is a Redis", "CELERY_BROKER_URL: \"{url}\""],
@@ -266,7 +260,6 @@ fn laravel_gets_a_worker_and_a_cron_for_each_minute() {
     assert_eq!(quantities(&spec), "web=1 worker=1");
     assert_eq!(web.crons[0].command.as_deref(), Some("php artisan schedule:run"));
     assert_eq!(web.crons[0].overlap, Overlap::Allow);
-    assert!(is_skipped_in_previews(web));
     check(&files, &["queue:work --queue=default,mail", "QUEUE_CONNECTION: \"database\"", "!Redis"]);
 }
 
@@ -313,7 +306,6 @@ fn kamal_gives_its_roles_variables_and_volumes() {
     let image = spec_of(&with_image, Approach::Dockerfile);
 
     assert_eq!(quantities(&image), "web=1 job=1");
-    assert!(is_skipped_in_previews(&image.instance_types[1]));
     for spec in &image.instance_types {
         let volumes = spec.runtime.image().unwrap().volumes.iter().map(|volume| volume.path.as_str());
         assert_eq!(Vec::from_iter(volumes), ["/rails/invoices"]);

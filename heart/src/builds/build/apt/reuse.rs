@@ -14,6 +14,7 @@ use common::digest::{Digest, Hasher};
 use host::remove_if_present;
 use rustix::process::geteuid;
 
+use crate::builds::cache::APT_ENTRY;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::processes::boot_id;
 use crate::machine::removal::discard;
@@ -21,8 +22,6 @@ use crate::sandbox::APT_LAYER;
 
 /// The age at which packages are installed again, so that they get Debian's fixes.
 const RENEWAL_AGE: Duration = Duration::from_hours(24);
-/// The directory with a layer and its key, in the cache and in the directory of a build.
-const ENTRY: &str = "apt-layer";
 /// The file with the digest of the layer's inputs. Its modification time is the time of the installation.
 const KEY: &str = "key";
 const LAYER: &str = "layer";
@@ -56,8 +55,8 @@ pub(super) fn layer_key(packages: &[String], user: Option<u32>) -> io::Result<Di
 /// Moves the cache's layer into the package, and returns its age. A layer that is too old, or has another key, is
 /// dropped.
 pub(super) fn take_layer(directory: &WorkDirectory, cache: &Path, key: &Digest) -> io::Result<Option<Duration>> {
-    let entry = directory.root().join(ENTRY);
-    if fs::rename(cache.join(ENTRY), &entry).is_err() {
+    let entry = directory.root().join(APT_ENTRY);
+    if fs::rename(cache.join(APT_ENTRY), &entry).is_err() {
         return Ok(None);
     }
     let Some(age) = age_if_usable(&entry, key) else {
@@ -87,21 +86,21 @@ fn age_if_usable(entry: &Path, key: &Digest) -> Option<Duration> {
 
 /// Records the key of the layer that a build has just installed.
 pub(super) fn record_layer(directory: &WorkDirectory, key: &Digest) -> io::Result<()> {
-    let entry = directory.root().join(ENTRY);
+    let entry = directory.root().join(APT_ENTRY);
     DirBuilder::new().mode(0o700).create(&entry)?;
     fs::write(entry.join(KEY), key.as_str())
 }
 
 /// Moves the layer of a finished build into the cache. If the build has none, the cache needs none either.
 pub(in crate::builds::build) fn keep_layer(directory: &WorkDirectory, cache: &Path) -> io::Result<()> {
-    discard(&cache.join(ENTRY))?;
+    discard(&cache.join(APT_ENTRY))?;
 
-    let entry = directory.root().join(ENTRY);
+    let entry = directory.root().join(APT_ENTRY);
     if !entry.exists() {
         return Ok(());
     }
     fs::rename(directory.code().join(APT_LAYER), entry.join(LAYER))?;
-    fs::rename(entry, cache.join(ENTRY))
+    fs::rename(entry, cache.join(APT_ENTRY))
 }
 
 #[cfg(test)]
@@ -130,7 +129,7 @@ mod tests {
             let data = tempfile::tempdir().unwrap();
             let (cache, next) = after_installation(data.path(), &key);
             let installed = SystemTime::now() - Duration::from_hours(hours);
-            fs::File::open(cache.join(ENTRY).join(KEY)).unwrap().set_modified(installed).unwrap();
+            fs::File::open(cache.join(APT_ENTRY).join(KEY)).unwrap().set_modified(installed).unwrap();
 
             let age = take_layer(&next, &cache, &Digest::of(wanted.as_bytes())).unwrap();
 
@@ -145,8 +144,8 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (cache, next) = after_installation(data.path(), &key);
         let elsewhere = data.path().join("elsewhere");
-        fs::rename(cache.join(ENTRY), &elsewhere).unwrap();
-        std::os::unix::fs::symlink(&elsewhere, cache.join(ENTRY)).unwrap();
+        fs::rename(cache.join(APT_ENTRY), &elsewhere).unwrap();
+        std::os::unix::fs::symlink(&elsewhere, cache.join(APT_ENTRY)).unwrap();
 
         assert_eq!(take_layer(&next, &cache, &key).unwrap(), None);
         assert!(elsewhere.join(LAYER).exists());

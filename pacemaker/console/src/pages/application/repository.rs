@@ -24,6 +24,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/repository", page(show))
         .route("/apps/{application}/previews", form(previews::change))
+        .route("/apps/{application}/previews/fetch", form(previews::fetch))
         .route("/apps/{application}/repository/fetch", form(fetch))
         .route("/apps/{application}/repository/credentials", form(renew))
         .route("/apps/{application}/repository/rehearsals", form(set_rehearsals))
@@ -67,7 +68,10 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
                     }
                 }
             });
-            if repository.has_previews { previews::add(page, &visitor, &app).await } else { Ok(page) }
+            match &repository.previews {
+                Some(view) => previews::add(page, &visitor, &app, view).await,
+                None => Ok(page),
+            }
         }
         // The repository is missing, not the application: otherwise, loading the application would have failed.
         Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => {
@@ -132,6 +136,7 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Html {
             p {
                 (state(Tone::Busy, "Fetching…")) " "
                 @if source != MAIN_BRANCH { (source) }
+                @if let Some(reason) = repository.waits_for.get(source) { " It waits for " (reason) "." }
                 @if let Some(job) = app.view.job { " " a href={ "/jobs/" (job) } { "View progress" } }
             }
         }

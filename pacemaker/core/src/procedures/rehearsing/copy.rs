@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ApplicationName, VersionNumber};
+use common::id::{ApplicationId, ApplicationName, ServiceName, VersionNumber};
 use common::job::{JobKind, StepName};
 
 use crate::applications::checks::{check_idle, check_instances, instances_of};
@@ -18,6 +18,7 @@ use crate::jobs::lifecycle::{begin_job, end_and_undo};
 use crate::jobs::sequences::switching_steps;
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::LogCommand as _;
+use crate::lookups::previews::roles::original_of_template;
 use crate::lookups::service_kinds;
 use crate::lookups::services::check_services;
 use crate::managed_servers::stub_of;
@@ -168,6 +169,8 @@ pub(super) fn restore_next(change: &mut Transition<'_>, work: &mut RunningRehear
     if data.backup.is_some() {
         let belongs_to = Some(ServiceReference { application: work.original, service: service.clone() });
         OrderBackup { application: id, service, task: BackupTask::Restore(data.backup), belongs_to }.apply(change)?;
+    } else if let Some(server) = server_of_template(change, work, &service)? {
+        backups::order_unlisted(change, &ServiceReference { application: id, service }, server)?;
     } else {
         // The archive is replayed straight into the copy, so the original gets no backup that it did not ask for.
         backups::check_restorable(change.state, copy, &service)?;
@@ -177,6 +180,18 @@ pub(super) fn restore_next(change: &mut Transition<'_>, work: &mut RunningRehear
 
     work.unrestored.pop();
     Ok(())
+}
+
+/// The source of a restore from the template of previews, which has no archive.
+fn server_of_template(
+    change: &Transition<'_>,
+    work: &RunningRehearsal,
+    service: &ServiceName,
+) -> Result<Option<Backup>, Rejection> {
+    if original_of_template(change.state, change.state.find_application(work.original)?).is_none() {
+        return Ok(None);
+    }
+    backups::running_server(change, &ServiceReference { application: work.original, service: service.clone() })
 }
 
 /// Starts the current release. If the data is older than the release, its release commands run first, in the place of

@@ -101,6 +101,8 @@ pub enum SkipReason {
     TooMany,
     /// The maximum of requests was running until the next slot was due.
     NoRoom,
+    /// The application is a preview, and was asleep.
+    Asleep,
 }
 
 /// An attempt that a decision begins. The runner makes the attempt only if it is still the latest of its run and still

@@ -82,6 +82,7 @@ impl Entries {
         entries.add(Part::Repository, repository.iter().map(|repository| (&repository.url, repository)));
         entries.add(Part::Previews, &previews.variables);
         entries.add(Part::Previews, [("scrubbing command", &previews.scrub)]);
+        entries.add(Part::Previews, [("limit", &previews.options.limit)]);
         entries.add(Part::State, [("", stopped)]);
 
         entries

@@ -9,6 +9,7 @@ use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, ServiceSpec};
 use common::id::{HostPattern, PluginName, ServiceName};
 use common::manifest::service::PARAMETERS;
+use common::previews::PreviewOptions;
 use common::repository::ProjectFolder;
 use common::rules::Maintenance;
 use common::secret::Secret;
@@ -131,6 +132,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
         previews: Previews {
             variables: [("STORE".to_owned(), random_value(random))].into(),
             scrub: has_scrub.then(|| format!("scrub {variant}")),
+            options: PreviewOptions { limit: has_scrub.then_some(3), ..PreviewOptions::default() },
         },
         stopped: choose(random, &[None, None, None, Some(Stopped::All), Some(Stopped::Background)]),
     }

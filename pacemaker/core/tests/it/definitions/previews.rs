@@ -1,17 +1,19 @@
 //! The data of previews, and what they get from their original's workspace.
 
+use common::api::definitions::Stopped;
 use common::api::workspaces::WorkspaceChange;
+use common::application::image::Capability;
 use common::id::ServiceName;
 use common::job::JobState;
-use common::manifest::runtime::LATEST;
+use common::manifest::runtime::{IMAGE, LATEST};
 use common::manifest::service::{POSTGRES, server};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::time::Span;
-use common::workspace::WorkspaceLimits;
+use common::workspace::{PREVIEW_OF, WorkspaceLimits};
 use pacemaker_core::command::{
-    BackUpSet, ChangeWorkspace, Command, LimitWorkspace, MakeServer, OrderBackup, RecordTransfer, RejectionCode,
-    Restart,
+    BackUpSet, ChangeWorkspace, Command, CreateWorkspace, LimitWorkspace, MakeServer, OrderBackup, RecordTransfer,
+    RegisterNode, RejectionCode, Restart,
 };
 use pacemaker_core::data::backups::{BackupTask, pending_orders};
 use pacemaker_core::records::backups::BackupLocation;
@@ -22,6 +24,7 @@ use pacemaker_core::users::rights::{self, Rights};
 use pacemaker_views::data::backups::cluster::due_before_cluster_backup;
 use pacemaker_views::data::backups::nightly::due_nightly;
 use pacemaker_views::data::backups::replaced::expired_backups;
+use pacemaker_views::definition::previews::copy_for_scrubbing;
 
 use super::generators::SECRET;
 use super::{
@@ -34,17 +37,45 @@ fn with_data() -> String {
     manifest("keep: [data]", "", "")
 }
 
-/// A cluster with a preview whose scrubbing command has ended, and the state of its job.
+/// The workspace in which the data is scrubbed.
+const SEALED: &str = "hello-scrub-1";
+
+/// The command that copies the data of `DEFAULT` into a new workspace `SEALED`.
+fn copy_command(world: &mut World) -> Command {
+    let tags = [(PREVIEW_OF.to_owned(), application(world, DEFAULT).id.0.into())].into();
+    let workspace = CreateWorkspace { name: SEALED.to_owned(), stub: stub(SEALED), tags };
+    world.apply(&Command::CreateWorkspace(workspace)).unwrap();
+    Command::Define(copy_for_scrubbing(&world.state, application(world, DEFAULT), &stub(SEALED)).unwrap())
+}
+
+fn add_air_gap(world: &mut World) {
+    let mut description = world.state.node_records().values().next().unwrap().node.description.clone();
+    let versions = [Capability::Isolation, Capability::AirGap].map(|capability| capability.version().to_owned());
+    description.runtimes.insert(IMAGE.parse().unwrap(), versions.into());
+    world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
+}
+
+/// A cluster with a copy whose scrubbing command has ended, and the state of its job.
 fn scrub(behaviour: Behaviour) -> (World, JobState) {
     let mut world = world_with(&with_data());
+    add_air_gap(&mut world);
     edit(&mut world, |wanted| {
         wanted.previews.scrub = Some("scrub".to_owned());
+        wanted.previews.options.files = ["data".to_owned()].into();
     });
-    let preview = requests::preview(&world).unwrap();
-    let job = begin(&mut world, &preview, behaviour);
+    let copy = copy_command(&mut world);
+    let job = begin(&mut world, &copy, behaviour);
     let state = finish(&mut world, job);
     world.run_for(1_000);
     (world, state)
+}
+
+/// A cluster with a running preview that keeps files.
+fn world_with_preview() -> World {
+    let mut world = world_with(&with_data());
+    run(&mut world, |world| requests::preview(world));
+    deploy(&mut world, PREVIEW, &with_data());
+    world
 }
 
 fn workspace_variable(name: &str, value: &str) -> Command {
@@ -56,17 +87,17 @@ fn workspace_variable(name: &str, value: &str) -> Command {
 }
 
 #[test]
-fn scrubbed_preview_runs_the_branch() {
-    let (mut world, state) = scrub(Behaviour::Good);
+fn data_is_scrubbed_without_a_way_out_and_the_copy_never_runs() {
+    let (world, state) = scrub(Behaviour::Good);
 
-    deploy(&mut world, PREVIEW, &with_data());
-
+    let copy = application(&world, SEALED);
     assert_eq!(state, JobState::Succeeded);
-    assert_eq!(processes(&world, PREVIEW, "web").len(), 1);
+    assert!(copy.is_air_gapped && copy.stopped == Some(Stopped::All));
+    assert!(processes(&world, SEALED, "web").is_empty() && processes(&world, SEALED, "worker").is_empty());
 }
 
 #[test]
-fn preview_copies_a_managed_postgresql_from_its_server_without_a_backup() {
+fn scrubbing_copies_a_managed_postgresql_from_its_server_without_a_backup() {
     let mut world = world_offering(149, server(POSTGRES).unwrap().runtime, &[LATEST]);
     deploy(&mut world, DEFAULT, &format!("{}services: [{{name: db, plugin: {POSTGRES}}}]\n", manifest("", "", "")));
     add_workspaces(&mut world);
@@ -83,34 +114,35 @@ fn preview_copies_a_managed_postgresql_from_its_server_without_a_backup() {
     };
     run(&mut world, |_| Ok(Command::MakeServer(make)));
 
-    let preview = requests::preview(&world).unwrap();
-    begin(&mut world, &preview, Behaviour::Good);
+    add_air_gap(&mut world);
+    let copy = copy_command(&mut world);
+    begin(&mut world, &copy, Behaviour::Good);
     serve_until(&mut world, |world| !pending_orders(&world.state).is_empty());
 
     let orders = pending_orders(&world.state);
     let [due] = &orders[..] else { panic!("{orders:?}") };
     let origin = ServiceReference { application: original, service };
-    assert_eq!(due.application, application(&world, PREVIEW).id);
+    assert_eq!(due.application, application(&world, SEALED).id);
     assert_eq!(due.order.source().unwrap().place, BackupLocation::ServerOf(origin));
 }
 
 #[test]
-fn unscrubbed_preview_refuses_deployments_and_starts() {
+fn unscrubbed_copy_refuses_deployments_and_starts() {
     let (mut world, state) = scrub(Behaviour::FailsToBuild);
     let commands = [
-        requests::deploy(&mut world, PREVIEW, &with_data()).unwrap(),
-        requests::start(&world, PREVIEW),
-        requests::stop(&world, PREVIEW),
-        requests::edit(&world, PREVIEW, |wanted| wanted.stopped = None).unwrap(),
-        requests::publish(&world, PREVIEW, super::LIVE).unwrap(),
-        Command::Restart(Restart { application: application(&world, PREVIEW).id }),
+        requests::deploy(&mut world, SEALED, &with_data()).unwrap(),
+        requests::start(&world, SEALED),
+        requests::stop(&world, SEALED),
+        requests::edit(&world, SEALED, |wanted| wanted.stopped = None).unwrap(),
+        requests::publish(&world, SEALED, super::LIVE).unwrap(),
+        Command::Restart(Restart { application: application(&world, SEALED).id }),
     ];
 
     let refusals = commands.map(|command| submit(&mut world, &command).unwrap_err());
 
     assert_eq!(state, JobState::Failed);
     assert!(refusals.iter().all(|refusal| refusal.message.contains("not been scrubbed")), "{refusals:#?}");
-    assert!(processes(&world, PREVIEW, "web").is_empty());
+    assert!(processes(&world, SEALED, "web").is_empty());
 }
 
 #[test]
@@ -123,7 +155,7 @@ fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
     run(&mut world, |world| requests::preview(world));
     deploy(&mut world, PREVIEW, &manifest("", "", ""));
 
-    assert!(definition(&world, PREVIEW).types().all(|instance_type| instance_type.env["REGION"] == "north"));
+    assert_eq!(definition(&world, PREVIEW).variables["REGION"].text(), "north");
 
     let larger = requests::edit(&world, PREVIEW, |wanted| {
         wanted.quantities.insert(super::type_name("web"), 5);
@@ -134,7 +166,7 @@ fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
 
 #[test]
 fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
-    let (world, _) = scrub(Behaviour::Good);
+    let world = world_with_preview();
     let [original, preview] = [DEFAULT, PREVIEW].map(|workspace| Scope::Application(application(&world, workspace).id));
     let developer = |scope| Rights::of(Grant { role: UserRole::Developer, scope });
 
@@ -168,9 +200,9 @@ fn workspace_variable_may_refer_to_a_password() {
 }
 
 #[test]
-fn unscrubbed_preview_refuses_one_off_commands_of_users() {
+fn unscrubbed_copy_refuses_one_off_commands_of_users() {
     let (mut world, _) = scrub(Behaviour::FailsToBuild);
-    let command = requests::by_user(&world, requests::one_off(&world, PREVIEW));
+    let command = requests::by_user(&world, requests::one_off(&world, SEALED));
 
     let refusal = world.apply(&command).unwrap_err();
 
@@ -178,10 +210,10 @@ fn unscrubbed_preview_refuses_one_off_commands_of_users() {
 }
 
 #[test]
-fn unscrubbed_preview_refuses_backups_and_exports() {
+fn unscrubbed_copy_refuses_backups_and_exports() {
     for (behaviour, is_refused) in [(Behaviour::FailsToBuild, true), (Behaviour::Good, false)] {
         let (world, _) = scrub(behaviour);
-        let preview = application(&world, PREVIEW);
+        let preview = application(&world, SEALED);
         let (application, service) = (preview.id, preview.services[0].name.clone());
         let commands = [
             Command::OrderBackup(OrderBackup::new(application, service.clone(), BackupTask::Make)),
@@ -200,7 +232,7 @@ fn unscrubbed_preview_refuses_backups_and_exports() {
 
 #[test]
 fn preview_gets_no_scheduled_backups() {
-    let (world, _) = scrub(Behaviour::Good);
+    let world = world_with_preview();
     let later = world.now.after(Span::seconds(48 * 3_600));
 
     let nightly = Vec::from_iter(due_nightly(&world.state, later, 0).into_iter().map(|(id, _)| id));
@@ -212,7 +244,7 @@ fn preview_gets_no_scheduled_backups() {
 
 #[test]
 fn earlier_scheduled_backups_of_a_preview_are_deleted_but_requested_backups_stay() {
-    let (mut world, _) = scrub(Behaviour::Good);
+    let mut world = world_with_preview();
     let [original, preview] = [DEFAULT, PREVIEW].map(|workspace| application(&world, workspace).id);
     for (id, is_for_cluster) in [(original, true), (preview, true), (preview, false)] {
         world.apply(&Command::BackUpSet(BackUpSet { application: id, is_for_cluster })).unwrap();

@@ -259,6 +259,7 @@ fn apply(world: &mut World, workspace: &str, unmentioned: Unmentioned) -> Result
         error_pages: exported.error_pages,
         preview_variables: exported.preview_variables,
         preview_scrub: exported.preview_scrub,
+        preview_options: exported.preview_options,
         stopped: exported.stopped,
         ..ApplicationDocument::default()
     };

@@ -11,7 +11,7 @@ use pacemaker_core::records::applications::{Version, VersionTarget};
 use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Author;
-use pacemaker_views::definition::previews::define_preview;
+use pacemaker_views::definition::previews::follow_original;
 use pacemaker_views::definition::publication::define_publication;
 use pacemaker_views::definition::{compile, deleted};
 use pacemaker_views::deployment::images::{ResolvedImage, ResolvedImages};
@@ -166,7 +166,7 @@ pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
 
 /// Creates or updates the preview of the application in `DEFAULT`.
 pub(super) fn preview(world: &World) -> Request {
-    define_preview(&world.state, application(world, DEFAULT).id, &stub(PREVIEW), &open_secret).map(Command::Define)
+    follow_original(&world.state, application(world, DEFAULT).id, &stub(PREVIEW)).map(Command::Define)
 }
 
 pub(super) fn undelete(world: &World, workspace: &str) -> Request {

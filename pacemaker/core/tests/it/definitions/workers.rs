@@ -11,13 +11,12 @@ use pacemaker_core::records::services::Offer;
 use pacemaker_core::records::settings::Sealed;
 
 use super::{
-    DEFAULT, PREVIEW, application, definition, deploy, edit, manifest, processes, requests, run, world_offering,
-    world_with,
+    DEFAULT, PREVIEW, application, definition, deploy, manifest, processes, requests, run, world_offering, world_with,
 };
 use crate::world::World;
 
-/// A manifest whose worker and cron are marked, as the plan marks those that it has inferred.
-fn with_inferred_work() -> String {
+/// A manifest whose worker and cron are marked.
+fn with_marked_work() -> String {
     let marker = format!("env: {{{SKIP_IN_PREVIEWS}: '1'}}");
     let web = format!("{marker}\n    crons: [{{runspec: '@yearly', command: remind}}]");
     manifest("keep: [data]", &web, &marker)
@@ -30,11 +29,11 @@ fn background_work(world: &World, workspace: &str) -> (usize, usize) {
 }
 
 #[test]
-fn preview_starts_no_inferred_worker_or_cron() {
-    let mut world = world_with(&with_inferred_work());
+fn preview_starts_no_marked_worker_or_cron() {
+    let mut world = world_with(&with_marked_work());
 
     run(&mut world, |world| requests::preview(world));
-    deploy(&mut world, PREVIEW, &with_inferred_work());
+    deploy(&mut world, PREVIEW, &with_marked_work());
 
     assert_eq!(background_work(&world, PREVIEW), (0, 0));
     assert_eq!(background_work(&world, DEFAULT), (1, 1));
@@ -42,7 +41,7 @@ fn preview_starts_no_inferred_worker_or_cron() {
 }
 
 #[test]
-fn autoscaler_starts_no_inferred_worker_in_a_preview() {
+fn autoscaler_starts_no_marked_worker_in_a_preview() {
     let worker = format!("env: {{{SKIP_IN_PREVIEWS}: '1'}}\n    scale: {{min: 1, max: 2, cpu: 50}}");
     let text = manifest("", "", &worker);
     let mut world = world_with(&text);
@@ -54,14 +53,16 @@ fn autoscaler_starts_no_inferred_worker_in_a_preview() {
 }
 
 #[test]
-fn scrubbed_copy_of_the_original_starts_no_inferred_worker_or_cron() {
-    let mut world = world_with(&with_inferred_work());
-    edit(&mut world, |wanted| wanted.previews.scrub = Some("scrub".to_owned()));
+fn preview_has_one_instance_of_each_type_and_all_of_them_sleep() {
+    let text = manifest("", "quantity: 3", "scale: {min: 2, max: 4, cpu: 50}");
+    let mut world = world_with(&text);
 
     run(&mut world, |world| requests::preview(world));
-    world.run_for(1_000);
+    deploy(&mut world, PREVIEW, &text);
 
-    assert_eq!(background_work(&world, PREVIEW), (0, 0));
+    assert_eq!(["web", "worker"].map(|name| processes(&world, PREVIEW, name).len()), [1, 1]);
+    assert!(definition(&world, PREVIEW).types().all(|spec| spec.sleep.is_some() && spec.scale.is_none()));
+    assert!(definition(&world, DEFAULT).types().all(|spec| spec.sleep.is_none()));
 }
 
 #[test]

@@ -128,7 +128,9 @@ mod gate {
     use super::*;
 
     /// Commands of the open protocol. They get their log when it is closed.
-    const NEW_COMMANDS: [&str; 14] = [
+    const NEW_COMMANDS: [&str; 16] = [
+        "RecordPullRequest",
+        "StepTemplate",
         "FailServices",
         "ForgetBucket",
         "KeepAndDelete",

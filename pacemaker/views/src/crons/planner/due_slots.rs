@@ -1,16 +1,20 @@
 //! Slots that are due: which of them run, which are skipped, and which were missed.
 
 use common::application::{CronKey, MissedPolicy, Overlap};
+use common::protocol::Feature;
 use common::time::Timestamp;
+use pacemaker_core::State;
 use pacemaker_core::crons::runs::{self, Replaceable};
 use pacemaker_core::crons::specs::cron_specs;
 use pacemaker_core::limits::CRON_LIVE_MAX;
+use pacemaker_core::lookups::previews::original_of;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::crons::decision::{CronDecision, SkipReason};
 use pacemaker_core::records::crons::{CronPolicy, CronRecord};
 
 use crate::crons::planner::{Alarm, CronPlanBuilder};
 use crate::crons::slots::{self, Due, MissedSlots, next_unfired};
+use crate::routes::table::is_awake;
 
 /// A cron with slots that are due.
 struct DueCron<'a> {
@@ -143,7 +147,9 @@ impl<'a> CronPlanBuilder<'a> {
             return;
         };
 
-        if self.may_fire(due) {
+        if is_sleeping_preview(self.state, due.application) {
+            self.decisions.push(skip(SkipReason::Asleep));
+        } else if self.may_fire(due) {
             self.begin(CronDecision::Fire { application, cron: cron.clone(), version, after, scheduled: newest });
         }
     }
@@ -162,4 +168,9 @@ impl<'a> CronPlanBuilder<'a> {
 
         self.take_capacity(due.application.id, replaced.running)
     }
+}
+
+/// True for a preview that sleeps. Its crons must not wake it.
+fn is_sleeping_preview(state: &State, application: &Application) -> bool {
+    state.supports(Feature::SafePreviews) && original_of(state, application).is_some() && !is_awake(state, application)
 }

@@ -16,7 +16,7 @@ use pacemaker_core::command::{Command, Deploy, RecordFetch, RenewRepositoryKeys,
 use pacemaker_core::records::repositories::{BRANCH, Watch};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::repositories::connection;
-use pacemaker_views::repositories::connection::due_fetches;
+use pacemaker_views::previews::queue::due_branches;
 use pacemaker_views::repositories::held::held_commit;
 use pacemaker_views::repositories::watch::{FinishedLook, action_of, judge_look};
 use serde_json::json;
@@ -225,7 +225,7 @@ impl Project {
 
     /// Carries out the pending fetch as a heart would, and returns its commit.
     fn fetch(&mut self) -> Option<usize> {
-        let wanted = due_fetches(&self.world.state).pop()?.wanted;
+        let wanted = due_branches(&self.world.state).pop()?.wanted;
         let index = self.index_of(wanted.commit.as_deref());
         let revision =
             Revision { commit: index.to_string(), author: String::new(), subject: String::new(), is_changed: false };
