@@ -8,12 +8,13 @@
 //! comes in a variable, and is passed on without appearing in arguments or files.
 //!
 //! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`. For its standby, read
-//! `supervisor`, and for its copies, `copies`.
+//! `supervisor`, and for its copies, `copies`. `sleep` stops a server while it has no clients.
 
 mod abandoned;
 mod conversion;
 pub(crate) mod copies;
 mod dump;
+mod listening;
 mod mariadb;
 mod missing;
 mod pause;
@@ -21,6 +22,7 @@ mod postgres;
 mod redis;
 mod replay;
 mod side_server;
+mod sleep;
 mod space;
 mod supervisor;
 mod unpack;
@@ -29,6 +31,7 @@ mod upgrade;
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -39,6 +42,7 @@ use common::server_copies::{EXIT_NEEDS_DUMP, EXIT_NO_SPACE};
 use host::remove_if_present;
 use rustix::fs::{FlockOperation, MemfdFlags, flock, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::Language;
@@ -54,6 +58,8 @@ pub(crate) use self::supervisor::settings::pass_on as pass_settings_on;
 pub(crate) const LOCAL: &str = "local";
 /// The variable with the administrator's password.
 const PASSWORD_VARIABLE: &str = "SERVER_PASSWORD";
+/// The variable with the address for a server whose parent has the allocated port.
+const RELAYED_VARIABLE: &str = "SERVER_RELAYED";
 /// The file that a server and all its processes lock.
 const LOCK_FILE: &str = "lock";
 /// The name of the data directory, as in the core.
@@ -73,6 +79,10 @@ pub struct ServerKind {
     pub programs: Language,
     /// Runs the server until it is stopped.
     run: fn(ServerSettings) -> io::Result<()>,
+    /// The signal that stops it quickly and cleanly.
+    stop_signal: Signal,
+    /// Asks the server whether it still refuses queries. None if it answers no client before it is ready.
+    is_loading: Option<fn(&TcpStream, &Secret) -> io::Result<bool>>,
 }
 
 /// All kinds of servers.
@@ -87,6 +97,8 @@ struct ServerSettings {
     port: u16,
     /// True if the server listens only on this machine.
     is_local: bool,
+    /// The address at which the server listens instead, if it can sleep.
+    relayed: Option<SocketAddr>,
     password: Secret,
     /// How much memory the server may use to cache data, in bytes.
     memory: u64,
@@ -130,6 +142,9 @@ fn start() -> io::Result<()> {
     let is_local = args.next().is_some_and(|arg| arg == LOCAL);
     let port = variable("PORT")?.parse().map_err(io::Error::other)?;
     let settings = ServerSettings::from_environment(program.into(), port, is_local)?;
+    if let Some(idle_limit) = sleep::idle_limit()? {
+        return sleep::run(kind, &settings, idle_limit);
+    }
 
     let lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
     (kind.run)(ServerSettings { lock: Some(lock.try_clone()?), ..settings })
@@ -154,6 +169,12 @@ fn variable(name: &str) -> io::Result<String> {
     env::var(name).map_err(|_| io::Error::other(format!("the variable {name} is not set")))
 }
 
+/// Writes a line to the server's log.
+fn log(line: &str) {
+    // There is no other place to report a failure.
+    writeln!(io::stderr(), "paasmaker: {line}").unwrap_or_default();
+}
+
 /// The memory of this machine, in bytes.
 fn machine_memory() -> u64 {
     let machine = rustix::system::sysinfo();
@@ -171,16 +192,23 @@ impl ServerSettings {
             Ok(json) => serde_json::from_str(&json)?,
             Err(_) => AssignedSettings::default(),
         };
+        let relayed = env::var(RELAYED_VARIABLE).ok().map(|address| address.parse());
         Ok(Self {
             program,
             data: data.into(),
             port,
             is_local,
+            relayed: relayed.transpose().map_err(io::Error::other)?,
             password: Secret::new(variable(PASSWORD_VARIABLE)?),
             memory: (machine_memory() / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
             assigned,
             lock: None,
         })
+    }
+
+    /// The port on which the server itself listens.
+    fn own_port(&self) -> u16 {
+        self.relayed.map_or(self.port, |address| address.port())
     }
 
     /// The server's data directory. If it does not exist, `create` creates it under another name, and it is renamed

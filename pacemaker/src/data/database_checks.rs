@@ -13,6 +13,7 @@ use pacemaker_core::data::restores::dropped::last_order_if_idle;
 use pacemaker_core::lookups::copies;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_views::data::restores::dropped;
+use pacemaker_views::managed_servers::sleep::may_sleep;
 
 use super::BackupRunner;
 use super::client::result;
@@ -48,10 +49,15 @@ impl Duty for DatabaseChecks {
 
     fn due(&mut self, state: &State) -> Vec<(DatabaseCheck, DatabaseCheck)> {
         let recently_failed = dropped::recently_failed(state, AFTER_FAILURE, wall_clock());
-        let checks = dropped::sql_databases(state).map(|(application, service)| {
-            let is_urgent = recently_failed.contains(&application) || copies::is_dropped(state, application, service);
+        let checks = dropped::sql_databases(state).filter_map(|(application, service)| {
+            let has_failed = recently_failed.contains(&application);
+            if may_sleep(state, application, service) && !has_failed {
+                return None;
+            }
+
+            let is_urgent = has_failed || copies::is_dropped(state, application, service);
             let delay = if is_urgent { SHORT_INTERVAL } else { CHECK_INTERVAL.get() };
-            DatabaseCheck { application, service: service.clone(), delay }
+            Some(DatabaseCheck { application, service: service.clone(), delay })
         });
         checks.map(|check| (check.clone(), check)).collect()
     }

@@ -8,6 +8,7 @@ use common::secret::Hidden;
 use pacemaker_core::command::{AddReadOnlyAccount, Command, RevokeReadOnlyPassword};
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::services::read_only::{find_database, password_number};
+use pacemaker_views::managed_servers::sleep::may_sleep;
 use serde_json::Value;
 
 use crate::http::Api;
@@ -54,9 +55,10 @@ async fn revoke(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
     api.submit(call.key.attach_to(command)).await?;
 
     read_only::update(&api.context, &database).await.map(drop).map_err(|error| {
+        let is_checked = !api.read(|state| may_sleep(state, application, &database.service));
+        let next = if is_checked { "The cluster tries again twice a minute" } else { "Run the command again" };
         let detail = format!(
-            "The revocation is recorded, but the old password of `{}` may still work: {error}. \
-             The cluster tries again twice a minute.",
+            "The revocation is recorded, but the old password of `{}` may still work: {error}. {next}.",
             database.service
         );
         Failure::bad_gateway("server_unusable", "The server of the service failed.", detail)

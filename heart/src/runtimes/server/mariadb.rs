@@ -8,6 +8,7 @@ use std::process::Command;
 
 use common::manifest::service::ADMINISTRATOR;
 use common::manifest::service::settings::DEFAULT_CONNECTIONS;
+use rustix::process::Signal;
 
 use super::{ServerKind, ServerSettings, input, machine_memory, run};
 use crate::runtimes::Language;
@@ -22,6 +23,8 @@ pub(super) const MARIADB: ServerKind = ServerKind {
         ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),
+    stop_signal: Signal::TERM,
+    is_loading: None,
 };
 
 /// Empties the slow log at each start, because a crash damages its table, and whenever it exceeds about 16 MB.
@@ -68,10 +71,15 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.args(["--slow-query-log", "--log-output=TABLE"]);
     command.args(["--long-query-time=1", "--log-slow-admin-statements=OFF"]);
 
+    let address = match settings.relayed {
+        Some(address) => address.ip().to_string(),
+        None if settings.is_local => "127.0.0.1".to_owned(),
+        None => "*".to_owned(),
+    };
     command.args([
         format!("--datadir={}", data.display()),
-        format!("--port={}", settings.port),
-        format!("--bind-address={}", if settings.is_local { "127.0.0.1" } else { "*" }),
+        format!("--port={}", settings.own_port()),
+        format!("--bind-address={address}"),
         // Relative to the data directory, because the path of a socket must be short.
         "--socket=socket".to_owned(),
         format!("--innodb-buffer-pool-size={}", settings.memory),

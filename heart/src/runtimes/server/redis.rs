@@ -1,5 +1,7 @@
 //! Redis.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -10,6 +12,7 @@ use common::digest::Digest;
 use common::isolation::ISOLATED_VARIABLE;
 use common::manifest::service::VALKEY_PREFIX;
 use common::secret::Secret;
+use rustix::process::Signal;
 
 use super::{ServerKind, ServerSettings};
 use crate::runtimes::{Installed, Language};
@@ -25,6 +28,8 @@ pub(super) const REDIS: ServerKind = ServerKind {
         ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),
+    stop_signal: Signal::TERM,
+    is_loading: Some(is_loading),
 };
 
 /// The beginning of the default account's line in the file of accounts.
@@ -66,9 +71,13 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.arg("--aclfile").arg(accounts);
     // This writes each change to disk within a second.
     command.args(["--appendonly", "yes", "--bind"]);
-    // The second address is ignored on machines without IPv6.
-    command.args(if settings.is_local { ["127.0.0.1", "-::1"] } else { ["*", "-::*"] });
-    command.arg("--port").arg(settings.port.to_string());
+    match settings.relayed {
+        Some(address) => command.arg(address.ip().to_string()),
+        // The second address is ignored on machines without IPv6.
+        None if settings.is_local => command.args(["127.0.0.1", "-::1"]),
+        None => command.args(["*", "-::*"]),
+    };
+    command.arg("--port").arg(settings.own_port().to_string());
     command.arg("--dir").arg(data);
     for (name, value) in settings.assigned.values.iter().filter(|(_, value)| !value.is_empty()) {
         command.arg(format!("--{name}")).arg(value);
@@ -81,6 +90,16 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         }
     }
     Ok(command)
+}
+
+/// True while the server reads its data. It already listens then, but answers commands with an error.
+fn is_loading(mut connection: &TcpStream, password: &Secret) -> io::Result<bool> {
+    let password = password.reveal();
+    let commands = format!("*2\r\n$4\r\nAUTH\r\n${}\r\n{password}\r\nPING\r\n", password.len());
+    connection.write_all(commands.as_bytes())?;
+
+    let reply = BufReader::new(connection).lines().nth(1).ok_or(io::ErrorKind::UnexpectedEof)??;
+    Ok(reply.starts_with("-LOADING"))
 }
 
 /// Cuts off the zeros that a power cut can leave at the end of a log, in place of the last second's writes. Redis

@@ -32,6 +32,7 @@ use std::io;
 use std::sync::Arc;
 
 use common::replication::{SLOT_VARIABLE, STANDBY_SLOT, START_EMPTY_FILE, ServerDuty};
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::member::Member;
@@ -40,7 +41,8 @@ use super::postgres::{PROGRAMS, RUNTIME, create_data, remove_partial_copies};
 use super::{ServerKind, ServerSettings};
 
 /// PostgreSQL, which runs in the major version that created the data.
-pub(super) const POSTGRES: ServerKind = ServerKind { runtime: RUNTIME, programs: PROGRAMS, run };
+pub(super) const POSTGRES: ServerKind =
+    ServerKind { runtime: RUNTIME, programs: PROGRAMS, run, stop_signal: Signal::INT, is_loading: None };
 
 /// Runs the server until it is told to stop, or a primary's PostgreSQL ends.
 fn run(settings: ServerSettings) -> io::Result<()> {

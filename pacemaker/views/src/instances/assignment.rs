@@ -37,6 +37,7 @@ use crate::crons::calls;
 use crate::data::standbys::files::fence::assigned_fences;
 use crate::instances::grace;
 use crate::log_drains::assigned_log_drains;
+use crate::managed_servers::sleep;
 use crate::network::{firewall, peers};
 use crate::{definition, isolation, kept_paths, services, toolchains, workspaces};
 
@@ -217,6 +218,10 @@ fn add_server_variables(state: &State, application: &Application, node: NodeId, 
 
     if is_reached_directly(state, application) {
         env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
+    }
+
+    if let Some(limit) = sleep::idle_limit(state, application) {
+        env.insert(sleep::SLEEP_VARIABLE.to_owned(), limit.0.to_string());
     }
 }
 

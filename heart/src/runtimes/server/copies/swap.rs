@@ -173,6 +173,7 @@ mod tests {
             data: directory.to_owned(),
             port: 0,
             is_local: true,
+            relayed: None,
             password: Secret::new(String::new()),
             memory: 0,
             assigned: AssignedSettings::default(),

@@ -9,11 +9,11 @@ use common::manifest::service::ADMINISTRATOR;
 use host::blocking;
 use tokio_postgres::Client;
 
-use super::member::{Member, log};
+use super::member::Member;
 use crate::runtimes::server::conversion::REINDEX_SCRIPT;
 use crate::runtimes::server::dump::SCRIPT_OPTIONS;
 use crate::runtimes::server::postgres::{major_of_data, program_for};
-use crate::runtimes::server::{input, run};
+use crate::runtimes::server::{input, log, run};
 
 /// A query for the databases whose collation has changed. PostgreSQL records that from version 15 on.
 const OUTDATED_QUERY: &str = "SELECT datname FROM pg_database \

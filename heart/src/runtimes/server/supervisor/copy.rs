@@ -13,11 +13,11 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
 use super::disk::FREE_MIN_BYTES;
-use super::member::{Member, log, standby_signal};
+use super::member::{Member, standby_signal};
 use super::process::connection_to;
 use crate::machine::clock::BootTime;
-use crate::runtimes::server::PASSWORD_VARIABLE;
 use crate::runtimes::server::postgres::{LIVE_DIRECTORY, base_backup_program, remove_partial_copies};
+use crate::runtimes::server::{PASSWORD_VARIABLE, log};
 
 /// Kills a process group when it is dropped. `pg_basebackup` has a child that would outlive it.
 struct ProcessGroup(Option<Pid>);

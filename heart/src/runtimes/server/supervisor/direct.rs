@@ -13,11 +13,11 @@ use common::assignment::AssignedInstance;
 use common::replication::{DIRECT_VARIABLE, ServerDuty};
 use host::remove_if_present;
 
-use super::member::{Member, log};
+use super::member::Member;
 use super::primary::take_over;
 use super::process::{Mode, Postgres};
 use crate::machine::directories::WorkDirectory;
-use crate::runtimes::server::postgres;
+use crate::runtimes::server::{log, postgres};
 
 /// The file by which the heart asks for the gate.
 const NEEDS_GATE: &str = "needs-gate";

@@ -9,7 +9,8 @@ use common::replication::Lineage;
 use common::wal_archive::position;
 use host::{blocking, remove_if_present, sync_directory};
 
-use super::member::{FORCED_FILE, Member, log, standby_signal};
+use super::member::{FORCED_FILE, Member, standby_signal};
+use crate::runtimes::server::log;
 use crate::runtimes::server::postgres::{
     CONTROL_FILE, LIVE_DIRECTORY, SYSTEM_IDENTIFIER_LABEL, check_shut_down, control_field, tool_command,
 };

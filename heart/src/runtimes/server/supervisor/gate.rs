@@ -4,7 +4,6 @@
 //! because the lease depends on replication.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,18 +18,15 @@ use tokio::time::timeout;
 
 use super::control;
 use super::member::Member;
+use crate::runtimes::server::listening::{ACCEPT_DELAY, CONNECTIONS_MAX, listen};
 
 /// The longest wait of a client for a lease: longer than a failover.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for a client's first message, and for a whole request to the supervisor.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most connections at once: several times as many as PostgreSQL accepts.
-const CONNECTIONS_MAX: usize = 2_000;
 /// The longest first message that PostgreSQL accepts.
 const STARTUP_MAX_BYTES: usize = 10_000;
 const BUFFER_BYTES: usize = 32 << 10;
-/// The delay after a failure to accept, which usually means that no file descriptors are left.
-const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The parameter in the first message of a standby. PostgreSQL then checks that the account may replicate.
 const REPLICATION_PARAMETER: &[u8] = b"\0replication\0true\0";
 
@@ -48,18 +44,8 @@ pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<!> {
 
 /// Listens on the allocated port at once, for a server that already has clients. They wait until the server is ready.
 pub(super) async fn serve(member: &Arc<Member>) -> io::Result<!> {
-    let port = member.settings.port;
-    let listeners = if member.settings.is_local {
-        let ipv4 = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-        // Not every machine has IPv6.
-        [ipv4].into_iter().chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok()).collect()
-    } else {
-        vec![host::port::listen(port)?]
-    };
-
-    for listener in listeners {
-        listener.set_nonblocking(true)?;
-        host::spawn(accept(TcpListener::from_std(listener)?, Arc::clone(member)));
+    for listener in listen(&member.settings)? {
+        host::spawn(accept(listener, Arc::clone(member)));
     }
     std::future::pending().await
 }

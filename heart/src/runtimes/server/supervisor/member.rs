@@ -1,10 +1,8 @@
 //! The state that the parts of a supervisor share: its role, its lease and its status.
 
-use std::fs;
-use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::ops::Range;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use common::manifest::service::ADMINISTRATOR;
 use common::replication::{NO_TIME_LIMITS, ServerDuty, ServerRole, ServerStage, ServerStatus};
@@ -17,9 +15,10 @@ use tokio_postgres::{Client, NoTls};
 
 use super::choice::{PROVEN_FILE, SettingsChoice};
 use crate::machine::clock::BootTime;
-use crate::runtimes::server::ServerSettings;
+use crate::runtimes::server::listening::free_address;
 use crate::runtimes::server::pause::{self, PAUSE_POLL_INTERVAL};
 use crate::runtimes::server::postgres::{LIVE_DIRECTORY, major_of_data};
+use crate::runtimes::server::{ServerSettings, log};
 
 /// The file with the role, next to the data.
 pub(super) const ROLE_FILE: &str = "role.json";
@@ -27,9 +26,6 @@ pub(super) const ROLE_FILE: &str = "role.json";
 pub(super) const FORCED_FILE: &str = "forced";
 /// The end of a lease that does not expire.
 pub(super) const FOREVER: BootTime = BootTime(u64::MAX);
-/// The ports that PostgreSQL may use on its loopback address. They are below the ports of instances and of outgoing
-/// connections.
-const LOCAL_PORTS: Range<u16> = 14_321..14_400;
 
 /// One server of a database.
 pub(super) struct Member {
@@ -259,14 +255,7 @@ pub(super) fn standby_signal(data: &Path) -> PathBuf {
 /// A free address for PostgreSQL. It is derived from the allocated port, so no other managed server has it.
 fn local_address(port: u16) -> io::Result<SocketAddr> {
     let [high, low] = port.to_be_bytes();
-    let candidates: Vec<SocketAddr> = LOCAL_PORTS.map(|port| (Ipv4Addr::new(127, 3, high, low), port).into()).collect();
-    TcpListener::bind(&candidates[..])?.local_addr()
-}
-
-/// Writes a line to the server's log.
-pub(super) fn log(line: &str) {
-    // There is no other place to report a failure.
-    writeln!(io::stderr(), "paasmaker: {line}").unwrap_or_default();
+    free_address(Ipv4Addr::new(127, 3, high, low))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is the argument of `map_err`")]

@@ -14,9 +14,10 @@ use tokio_postgres::error::SqlState;
 
 use super::collation::rebuild_outdated_indexes;
 use super::gate::NO_LEASE;
-use super::member::{FOREVER, Member, log, query_failed, standby_signal};
+use super::member::{FOREVER, Member, query_failed, standby_signal};
 use super::process::{Mode, Postgres, reconfigure, standby_name};
 use crate::machine::clock::BootTime;
+use crate::runtimes::server::log;
 
 /// The time between two probes, which is a small part of the shortest lease.
 const PROBE_DELAY: Duration = Duration::from_millis(200);

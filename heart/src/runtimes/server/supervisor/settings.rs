@@ -25,10 +25,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::choice::PROVEN_FILE;
-use super::member::{Member, log, standby_signal};
+use super::member::{Member, standby_signal};
 use crate::machine::directories::WorkDirectory;
 use crate::runtimes::server::postgres::{self, CONTROL_FILE, control_field};
-use crate::runtimes::server::{machine_memory, pause};
+use crate::runtimes::server::{KINDS, log, machine_memory, pause};
 
 /// The file with the settings in PostgreSQL's notation, next to the data.
 pub(super) const CONFIGURATION_FILE: &str = "settings.conf";
@@ -46,10 +46,12 @@ const CONTROL_INTERVAL: Duration = Duration::from_secs(3);
 /// The time limit for the standby's response.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Passes the assigned settings on to the supervisor of an instance, if it is a PostgreSQL. The heart calls this.
+/// Passes the assigned settings on to an instance, if it is a managed server. A PostgreSQL's supervisor applies them,
+/// and any server that has slept starts with them. The heart calls this.
 pub(crate) fn pass_on(assigned: &AssignedInstance, directory: &WorkDirectory) -> io::Result<()> {
     let temporary = directory.temporary();
-    if assigned.runtime.plugin.as_str() != postgres::RUNTIME || !temporary.exists() {
+    let is_server = KINDS.iter().any(|kind| kind.runtime == assigned.runtime.plugin.as_str());
+    if !is_server || !temporary.exists() {
         return Ok(());
     }
 
@@ -136,7 +138,7 @@ async fn update(member: &Member, control_file: &mut ControlFileWatch) -> io::Res
 }
 
 /// The settings that the heart has passed on. None until it has done so.
-fn read_assigned() -> io::Result<Option<AssignedSettings>> {
+pub(in crate::runtimes::server) fn read_assigned() -> io::Result<Option<AssignedSettings>> {
     match fs::read_link(env::temp_dir().join(ASSIGNED_LINK)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         target => Ok(Some(serde_json::from_str(&target?.to_string_lossy())?)),

@@ -8,10 +8,11 @@ use common::wal_archive::SLOT;
 use node::supervisor::call;
 use tokio::time::Instant;
 
-use super::member::{Member, log, standby_signal};
+use super::member::{Member, standby_signal};
 use super::primary::with_timeout;
 use super::process::{Mode, Postgres};
 use super::{copy, former, settings};
+use crate::runtimes::server::log;
 use crate::runtimes::server::postgres::major_of_data;
 
 /// The time between two looks at PostgreSQL, and between two requests to a primary that is not ready.
