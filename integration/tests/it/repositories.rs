@@ -6,6 +6,7 @@ mod deploy_key;
 mod gitea;
 mod held;
 mod held_previews;
+mod preview_servers;
 mod rehearsals;
 mod scrubbing;
 mod workers;

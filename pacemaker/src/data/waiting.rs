@@ -1,8 +1,8 @@
 //! Makes an order wait for its machine, its turn and its switch, and writes the reason for each wait to the job's log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::id::{ApplicationId, JobId, NodeId};
@@ -42,6 +42,20 @@ pub(crate) struct BackupPermits {
     pub(super) gathering: Semaphore,
     /// The bases that follow their archives. The next leader finds them again, with a copy or the nightly test.
     pub(super) bases: Mutex<BTreeSet<(ServiceReference, CopyHost)>>,
+    /// The permits for the bases of templates. The first clone makes a base, and the others wait for it.
+    template_bases: Mutex<BTreeMap<CopyHost, Weak<Semaphore>>>,
+}
+
+impl BackupPermits {
+    /// The permit to make the base of a template on a node.
+    pub(super) fn template_base(&self, host: CopyHost) -> Arc<Semaphore> {
+        let mut bases = self.template_bases.lock();
+        bases.retain(|_, permit| permit.strong_count() > 0);
+
+        let permit = bases.get(&host).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+        bases.insert(host, Arc::downgrade(&permit));
+        permit
+    }
 }
 
 impl Default for BackupPermits {
@@ -52,6 +66,7 @@ impl Default for BackupPermits {
             rounds: Semaphore::new(8),
             gathering: Semaphore::new(1),
             bases: Mutex::default(),
+            template_bases: Mutex::default(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use common::digest::Digest;
 use common::server_copies::{
     BaseProgress, BaseStatus, CopyAccess, CopyPurpose, CopyReport, CopyTask, NewCopy, Recipient, Recovery,
     RecoveryInput,
@@ -63,18 +64,54 @@ impl FileRecovery<'_> {
         }
         let new = &NewCopy { bytes: server.bytes().await?, ..new.clone() };
 
-        if let Some(base) = self.base(new.bytes).await
+        if runner.context.read(|state| server_copies::is_template(state, self.origin.application)) {
+            let cloned = Box::pin(self.clone_template(new, &transfer)).await;
+            if let Some(report) = self.unless_base_failed(cloned).await? {
+                return Ok(report);
+            }
+        } else if let Some(base) = self.base(new.bytes).await
             && let Some(chain) = runner.chain_to_present(&self.origin).await
             && let Some(report) = self.clone_base(new, base, &chain, chain.until()).await?
         {
             return Ok(report);
         }
 
-        let reader = transfer.wal_reader().await?;
-        reader.retain_for_session().await?;
-        let (files, _) = reader.base().await?;
         let recovery = self.recovery(new, server.database(), RecoveryInput::BaseBackup);
-        self.recover(FILES, recovery, wrap_uncompressed(files)).await
+        self.recover(FILES, recovery, base_backup(&transfer).await?).await
+    }
+
+    /// Clones the base of a template, which is a base backup of its server. None if the node has no space for a base.
+    async fn clone_template(&self, new: &NewCopy, transfer: &Transfer) -> io::Result<Option<CopyReport>> {
+        let Some(host) = self.base_host() else {
+            return Ok(None);
+        };
+        let copies = self.runner.server_copies();
+        let server = transfer.live_server().await?;
+        let permit = self.runner.permits.template_base(host);
+        let turn = permit.acquire().await;
+
+        // A node wants a base from the second request on. A template is there to be cloned, so it does not wait.
+        let base = match copies.find_base(host, Some(new.bytes)).await? {
+            Some(base) => Some(base),
+            None => copies.find_base(host, Some(new.bytes)).await?,
+        };
+        let Some(base) = base else {
+            return Ok(None);
+        };
+
+        // With the earliest time, the replay stops at the end of the base backup.
+        let chain = Digest::of(server.fingerprint().await?.as_bytes());
+        let progress = BaseProgress { chain, read_until: Timestamp(0), time: Timestamp(0) };
+        if base.progress.as_ref() != Some(&progress) {
+            self.runner.log(self.due, "making a base, from which this copy and later ones are cloned").await;
+            server.freeze().await?;
+            let task = CopyTask::AdvanceBase { major: self.major, from: None, to: progress.clone() };
+            copies.feed_task(host, CopyAccess::Base, &task, base_backup(transfer).await?).await?;
+        }
+        drop(turn);
+
+        let recovery = self.recovery(new, server.database(), RecoveryInput::Base(progress));
+        self.recover(CopyAccess::Files { base_of: Some(host.server) }, recovery, no_input()).await.map(Some)
     }
 
     fn check_major(&self, major: u32) -> io::Result<()> {
@@ -84,19 +121,22 @@ impl FileRecovery<'_> {
         Err(needs_dump(format!("it is from PostgreSQL {major}, and the server runs {}", self.major)))
     }
 
+    /// The origin's server, with the node of the copy.
+    fn base_host(&self) -> Option<CopyHost> {
+        let ServiceReference { application, service } = &self.origin;
+        let server = self.runner.context.read(|state| server_copies::host_of(state, *application, service))?;
+        Some(CopyHost { node: self.wanted.host.node, ..server })
+    }
+
     /// The origin's base on the node of the copy, if it has one or should get one.
     async fn base(&self, bytes: u64) -> Option<Base> {
-        let origin = &self.origin;
-        let server =
-            self.runner.context.read(|state| server_copies::host_of(state, origin.application, &origin.service));
-        let host = CopyHost { node: self.wanted.host.node, ..server? };
-
+        let host = self.base_host()?;
         let wanted_bytes = (self.wanted.purpose != CopyPurpose::Test).then_some(bytes);
         let base = self.runner.server_copies().find_base(host, wanted_bytes).await.unwrap_or_else(|error| {
             tracing::info!(server = %host.server, node = %host.node, %error, "could not look for a base of a database");
             None
         })?;
-        self.runner.permits.bases.lock().insert((origin.clone(), host));
+        self.runner.permits.bases.lock().insert((self.origin.clone(), host));
         Some(base)
     }
 
@@ -117,7 +157,12 @@ impl FileRecovery<'_> {
             self.recover(access, recovery, no_input()).await.map(Some)
         };
 
-        match cloned.await {
+        self.unless_base_failed(cloned.await).await
+    }
+
+    /// Logs the failure of a base, and returns none, so that the copy is made without the base.
+    async fn unless_base_failed(&self, cloned: io::Result<Option<CopyReport>>) -> io::Result<Option<CopyReport>> {
+        match cloned {
             Err(error) if error.kind() != io::ErrorKind::Unsupported => {
                 let reason = ServiceError::from(error);
                 self.runner.log(self.due, &format!("could not use the base, so copying everything: {reason}")).await;
@@ -131,7 +176,7 @@ impl FileRecovery<'_> {
         let due = self.due;
         let recipient = if self.origin.application == due.application && self.origin.service == due.service {
             Recipient::Original
-        } else if self.runner.context.read(|state| server_copies::is_filling_preview(state, due.application)) {
+        } else if self.runner.context.read(|state| server_copies::is_for_scrubbing(state, due.application)) {
             Recipient::Preview
         } else {
             Recipient::Other
@@ -150,6 +195,14 @@ impl FileRecovery<'_> {
         }
         output.parse()
     }
+}
+
+/// The files of a running server, and the log that makes them consistent.
+async fn base_backup(transfer: &Transfer) -> io::Result<Content> {
+    let reader = transfer.wal_reader().await?;
+    reader.retain_for_session().await?;
+    let (files, _) = reader.base().await?;
+    Ok(wrap_uncompressed(files))
 }
 
 /// The base of a server on a node.

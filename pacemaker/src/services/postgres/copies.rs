@@ -20,6 +20,15 @@ use crate::services::read_only::login_of;
 /// The time between two looks for a standby.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// A query for the identity of the data, and the numbers of its writes, which start again after a crash. It leaves out
+/// the planner's statistics, which autovacuum writes. The position of the log would also change with each base backup.
+const FINGERPRINT_QUERY: &str = "SELECT concat_ws(' ', (SELECT system_identifier FROM pg_control_system()),
+    (SELECT oid FROM pg_database WHERE datname = current_database()),
+    (SELECT extract(epoch FROM stats_reset) FROM pg_stat_archiver),
+    string_agg(concat_ws(':', relid, n_tup_ins, n_tup_upd, n_tup_del), ' ' ORDER BY relid))
+    FROM pg_stat_all_tables WHERE n_tup_ins + n_tup_upd + n_tup_del > 0 AND schemaname <> 'pg_toast'
+        AND relid NOT IN ('pg_statistic'::regclass, 'pg_statistic_ext_data'::regclass)";
+
 /// A query for the options of `initdb` that give a server the locale of this one. Its columns differ by version.
 const LOCALE_QUERY: &str = "SELECT option FROM pg_database d, to_jsonb(d) AS fields, unnest(ARRAY[
     '--lc-collate=' || datcollate, '--lc-ctype=' || datctype,
@@ -126,6 +135,23 @@ impl LiveServer {
     pub(crate) async fn has_unlogged_tables(&self) -> io::Result<bool> {
         let database = connect_to(self.database(), &self.request).await?;
         Ok(database.query_one(HAS_UNLOGGED_QUERY, &[]).await.map_err(|error| io_error(&error))?.get(0))
+    }
+
+    /// A text that changes with the rows and the schema of the application's database. It may lag by seconds behind a
+    /// session that is still open.
+    pub(crate) async fn fingerprint(&self) -> io::Result<String> {
+        let database = connect_to(self.database(), &self.request).await?;
+        Ok(database.query_one(FINGERPRINT_QUERY, &[]).await.map_err(|error| io_error(&error))?.get(0))
+    }
+
+    /// Freezes all rows. Otherwise, the first query that reads a page also writes it, in each clone.
+    pub(crate) async fn freeze(&self) -> io::Result<()> {
+        let database = connect_to(self.database(), &self.request).await?;
+        // The application may have given its database a time limit.
+        for statement in ["SET statement_timeout = 0", "VACUUM (FREEZE, SKIP_LOCKED)"] {
+            database.batch_execute(statement).await.map_err(|error| io_error(&error))?;
+        }
+        Ok(())
     }
 
     /// Gathers the planner's statistics for the application's tables.

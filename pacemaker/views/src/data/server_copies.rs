@@ -1,5 +1,6 @@
 //! The nodes that keep the copies of managed PostgreSQL servers, and the services whose files a copy is made from.
 
+use common::api::definitions::Stopped;
 use common::application::image::Capability;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::protocol::Feature;
@@ -7,10 +8,9 @@ use pacemaker_core::State;
 use pacemaker_core::data::archives::plans::is_managed_postgres;
 use pacemaker_core::data::backups::nightly;
 use pacemaker_core::data::jobs::DueOrder;
-use pacemaker_core::lookups::copies;
 use pacemaker_core::lookups::suitable_nodes::node_has_capability;
+use pacemaker_core::lookups::{copies, previews};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
-use pacemaker_core::records::definitions::DataSource;
 use pacemaker_core::records::replication::Replication;
 use pacemaker_core::records::services::ServiceReference;
 
@@ -98,7 +98,15 @@ pub fn origin_of(state: &State, due: &DueOrder, source: &Backup) -> Option<Servi
     }
 }
 
-/// True while an application gets the data for a preview.
-pub fn is_filling_preview(state: &State, application: ApplicationId) -> bool {
-    state.transfers().get(&application).is_some_and(|transfer| matches!(transfer.source, DataSource::Previewed(_)))
+/// True for the air-gapped application in which production's data is scrubbed. A rehearsal's copy is air-gapped too.
+pub fn is_for_scrubbing(state: &State, application: ApplicationId) -> bool {
+    state.applications().get(&application).is_some_and(|record| record.is_air_gapped && record.copy_of.is_none())
+}
+
+/// True for a template: a stopped application without an archive, from which previews are cloned.
+pub fn is_template(state: &State, application: ApplicationId) -> bool {
+    let Some(application) = state.applications().get(&application) else {
+        return false;
+    };
+    application.stopped == Some(Stopped::All) && previews::is_disposable(state, application)
 }

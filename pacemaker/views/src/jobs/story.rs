@@ -6,6 +6,7 @@ use common::plan::{PlanItem, PlanTopic};
 use common::workspace::DEFAULT_WORKSPACE;
 use pacemaker_core::State;
 use pacemaker_core::lookups::deletions::deleted_with_name;
+use pacemaker_core::lookups::previews::is_disposable;
 use pacemaker_core::records::jobs::JobRecord;
 
 use crate::definition::rollbacks;
@@ -115,7 +116,7 @@ fn restore_steps(state: &State, job: &Job) -> Option<Vec<NextStep>> {
     let had_release = application.versions.values().any(|version| version.number < job.version_number);
     let copies_data = job.steps.iter().any(|step| step.name == StepName::Restore);
     let replaces_data = job.kind == JobKind::Restore || (copies_data && had_release);
-    if !replaces_data || job.point.is_some() {
+    if !replaces_data || job.point.is_some() || is_disposable(state, application) {
         return None;
     }
 

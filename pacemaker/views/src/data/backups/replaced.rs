@@ -10,13 +10,17 @@ use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::orders::BackupOrder;
 
 /// Replaced data that has been kept long enough, and the scheduled backups that a preview has from an earlier format.
+/// A preview keeps replaced data only until its job has ended.
 pub fn expired_backups(state: &State, now: Timestamp) -> Vec<DeleteBackup> {
     nightly::all_backups(state)
         .flat_map(|(application, service, backups)| {
             let is_disposable = previews::is_disposable(state, application);
+            let keeps_replaced = !is_disposable || application.busy_with().is_some() || backups.wanted.is_some();
             let expired = backups.kept.iter().filter(move |backup| {
                 let is_old = backup.expires.is_some_and(|at| at <= now);
-                backup.left_on.is_none() && (is_old || (is_disposable && is_scheduled(backup)))
+                let is_unwanted =
+                    (is_disposable && is_scheduled(backup)) || (!keeps_replaced && backup.is_replaced_data());
+                backup.left_on.is_none() && (is_old || is_unwanted)
             });
             expired.map(|backup| DeleteBackup {
                 application: application.id,
