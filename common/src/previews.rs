@@ -1,5 +1,6 @@
 //! The options of an application's previews, and what becomes of a pull request.
 
+pub mod hostnames;
 pub mod variables;
 
 use std::collections::BTreeSet;
@@ -117,9 +118,10 @@ impl PreviewData {
 
     /// The origin and the time of the data, in words.
     pub fn describe(self) -> String {
+        let time = Timestamp(self.time().0.saturating_sub(self.time().0 % 1_000));
         match self {
-            Self::Scrubbed(time) => format!("a scrubbed copy of production's data from {time}"),
-            Self::Seeded(time) => format!("the data that was seeded at {time}"),
+            Self::Scrubbed(_) => format!("a scrubbed copy of production's data from {time}"),
+            Self::Seeded(_) => format!("the data that was seeded at {time}"),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::credentials::addresses::database_host;
 use crate::credentials::references::is_secret_variable;
-use crate::pattern::pattern;
+use crate::pattern::{capture, pattern};
 
 /// The names under which an application is reached.
 #[derive(Clone, Copy, Debug)]
@@ -24,20 +24,27 @@ pub fn value_for_previews(name: &str, value: &str, own: OwnNames<'_>) -> Option<
 
     let name = name.to_ascii_uppercase();
     let value = with_own_url(&name, value, own.public);
-    let has_outside_host = !names_callers(&name) && hosts_in(&name, &value).any(|host| !is_internal(host));
+    let is_harmless = |host: &str| is_internal(host) || is_listening_address(&name, host);
+    let has_outside_host = !names_callers(&name) && !hosts_in(&name, &value).all(is_harmless);
     (!has_outside_host).then_some(value)
 }
 
-/// True for a variable that says who may connect, or where to listen. The application connects to none of its hosts.
+/// True for a variable that says who may connect. The application connects to none of its hosts.
 fn names_callers(name: &str) -> bool {
-    pattern!(r"ALLOWED|TRUSTED|ORIGINS|BIND|LISTEN|^HOST(NAME)?$").is_match(name)
+    pattern!(r"(^|_)(ALLOWED|TRUSTED)_(HOSTS|PROXIES|IPS|DOMAINS)$|ORIGINS?$").is_match(name)
+}
+
+/// True for the address at which the application itself listens.
+fn is_listening_address(name: &str, host: &str) -> bool {
+    let is_loopback = ["127.0.0.1", "localhost"].contains(&host);
+    host == "0.0.0.0" || (is_loopback && pattern!(r"(^|_)(BIND|LISTEN)(_ADDR(ESS)?)?$|^HOST(NAME)?$").is_match(name))
 }
 
 /// Replaces production's URLs, and also its bare hostnames where the variable's name shows that they mean the site.
 /// Elsewhere, they may mean another server on the same machine, such as one for mail.
 fn with_own_url(name: &str, value: &str, hostnames: &[String]) -> String {
     let means_site = names_callers(name)
-        || pattern!(r"(^|_)(APP|SITE|PUBLIC|BASE|CANONICAL|PHX)_|^(DOMAIN|SERVER_NAME)$").is_match(name);
+        || pattern!(r"(^|_)(APP|SITE|PUBLIC|BASE|CANONICAL|PHX)_|^(DOMAIN|SERVER_NAME|HOST|HOSTNAME)$").is_match(name);
 
     let address = pattern!(r"(?i)(\w+://|@)?([a-z0-9][a-z0-9.-]*)(:\d+)?");
     let replaced = address.replace_all(value, |found: &regex::Captures<'_>| {
@@ -57,15 +64,17 @@ fn hosts_in<'a>(name: &str, value: &'a str) -> impl Iterator<Item = &'a str> {
     let url = pattern!(r"(?i)\b[a-z][a-z0-9+.-]*://(?:[^\s/@]*@)?([a-z0-9\[][^\s/:,;?]*)");
     let in_urls = url.captures_iter(value).filter_map(|found| Some(found.get(1)?.as_str()));
 
-    let bare = if pattern!(r"(HOSTS?|HOSTNAME)(_\w+)?$").is_match(name) && !pattern!(r"USER|PORT").is_match(name) {
+    let bare = if pattern!(r"(HOSTS?|HOSTNAME)(_\w+)?$|(MAIL|SMTP|LDAP)_SERVERS?$").is_match(name)
+        && !pattern!(r"USER|PORT").is_match(name)
+    {
         pattern!(r"(?i)^([a-z][a-z0-9.-]*|\d+(?:\.\d+){3})(?::\d+)?$")
-    } else if pattern!(r"SERVERS?|ENDPOINT|ADDR|DOMAIN|URL|URI|RELAY|PROXY").is_match(name) {
+    } else if pattern!(r"SERVERS?|ENDPOINT|ADDR|DOMAIN|URL|URI|RELAY|PROXY|SMTP|BROKER|NODES?$|STATSD").is_match(name) {
         pattern!(r"(?i)^((?:[a-z0-9-]+\.)+[a-z]{2,}|\d+(?:\.\d+){3}|localhost)(?::\d+)?(?:/.*)?$")
     } else {
-        pattern!(r"(?i)^((?:[a-z0-9-]+\.)+[a-z]{2,}|\d+(?:\.\d+){3}|localhost):\d+$")
+        pattern!(r"(?i)^(?:((?:[a-z0-9-]+\.)+[a-z]{2,}|localhost):\d+|(\d{1,3}(?:\.\d{1,3}){3})(?::\d+)?)$")
     };
     let words = value.split([',', ';', ' ']).filter(|word| !pattern!(r"(?i)^(null|none|true|false)$").is_match(word));
-    in_urls.chain(words.filter_map(|word| Some(bare.captures(word)?.get(1)?.as_str())))
+    in_urls.chain(words.filter_map(|word| capture(bare, word)))
 }
 
 #[cfg(test)]
@@ -88,6 +97,10 @@ mod tests {
             ("SMTP_HOST", "shop.example.com"),
             ("MAIL_URL", "smtp://shop.example.com"),
             ("S3_ENDPOINT", "s3.example.net"),
+            ("LDAP_BIND_URL", "ldap://directory.example.net"),
+            ("SMTP", "smtp.example.net"),
+            ("METRICS", "10.0.0.7"),
+            ("MAIL_SERVER", "mail"),
             ("MEMCACHE", "10.0.0.7:11211"),
             ("TARGETS", r#"{"erp": "https://erp.example.net"}"#),
         ] {

@@ -7,6 +7,7 @@ mod gitea;
 mod held;
 mod held_previews;
 mod preview_data;
+mod preview_servers;
 mod preview_week;
 mod rehearsals;
 mod scrubbing;

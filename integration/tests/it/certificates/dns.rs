@@ -11,6 +11,7 @@ use tokio::process::Child;
 
 use super::authority::{Authority, run};
 use super::{ANY, SHOP, certificate_expiry};
+use crate::repositories::{Forge, PASSWORD, USER};
 use crate::support::http_client;
 
 /// The TSIG key, in base64.
@@ -78,6 +79,14 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
 
     ensure!(refused.stderr.contains("check the key"), "{refused:?}");
     eventually("the wildcard has a certificate", || async { certificate_expiry(&dev, ANY).await.ok()? }).await?;
+
+    // One wildcard covers all previews, and is ordered before the first of them exists.
+    let forge = Forge::start(&dev).await?;
+    dev.pm(&["cluster", "hostname", "apps.example.test"]).await?.success()?;
+    let connect = ["repository", "connect", "shop", &forge.url, "--user", USER, "--pull-requests"];
+    PmOutput::with_input(&dev.config_home(), &connect, PASSWORD).await?.success()?;
+    let for_previews = || async { certificate_expiry(&dev, "*.previews.apps.example.test").await.ok()? };
+    eventually("previews have a wildcard", for_previews).await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
 
     // X13: no request for this name would reach a router.

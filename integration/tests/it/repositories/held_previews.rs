@@ -1,11 +1,11 @@
-//! A preview whose repository has production's address of an outside database.
+//! Previews that lack a variable, or whose repository has production's address of an outside database.
 
 use std::fs;
 
 use anyhow::Result;
 use integration::{DevProcess, eventually};
 
-use super::{Forge, connect, pull_request_event};
+use super::{Forge, connect, pull_request_event, wait_for_preview};
 use crate::sources::MANIFEST;
 use crate::support::pm_line;
 
@@ -42,6 +42,34 @@ async fn preview_waits_for_its_own_database_and_is_then_deployed() -> Result<()>
     })
     .await?;
     assert_eq!(dev.get(PREVIEW, "/place").await?.body, b"postgres://test.invalid/shop\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn preview_loses_a_secret_that_is_no_longer_shared_although_its_release_needs_it() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let forge = Forge::start(&dev).await?;
+    let manifest = MANIFEST.replace("name: shop\n", "name: shop\n  release: {commands: ['test -n \"$PLACE\"']}\n");
+    fs::write(forge.work_tree().join("manifest.yml"), manifest)?;
+    forge.push("main", "with a secret").await?;
+    pm_line(&dev, "env set shop PLACE <<< live-secret").await?;
+    let hook = connect(&dev, &forge, &["--pull-requests", "--public-previews"]).await?;
+    let place_is = async |expected: &str| {
+        let place = || async { (dev.get(PREVIEW, "/place").await.ok()?.text() == expected).then_some(()) };
+        eventually(&format!("the preview has `{expected}`"), place).await
+    };
+
+    // The first deployment fails without the secret, and is repeated once it is shared.
+    forge.push("idea", "an idea").await?;
+    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
+    assert!(wait_for_preview(&dev).await.is_err());
+    pm_line(&dev, "repository previews shop --share PLACE").await?;
+    place_is("live-secret\n").await?;
+
+    pm_line(&dev, "repository previews shop --unset PLACE").await?;
+
+    place_is("\n").await?;
     dev.mark_passed();
     Ok(())
 }

@@ -213,7 +213,8 @@ async fn preview_sleeps_with_its_worker_despite_its_cron_and_a_visitor_wakes_bot
 
     eventually("both types sleep", || are_asleep([true, true])).await?;
     eventually("the cron is skipped", || async {
-        let runs = pm_line(&dev, &format!("--workspace {workspace} cron runs shop --format json")).await.ok()?.stdout;
+        let runs =
+            pm_line(&dev, &format!("--workspace {workspace} cron history shop --format json")).await.ok()?.stdout;
         runs.contains("the preview was asleep").then_some(())
     })
     .await?;

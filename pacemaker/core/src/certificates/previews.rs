@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use common::previews::hostnames::{hostname, number_in, wildcard};
 use common::protocol::Feature;
 
 use crate::records::certificates::Authority;
-use crate::routes::preview_hostnames::{hostname, number_in, wildcard};
 use crate::state::State;
 
 /// The hostnames in one certificate. Thirty previews a day then take nine of the 50 that Let's Encrypt signs in a week.

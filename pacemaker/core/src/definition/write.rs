@@ -29,7 +29,7 @@ use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings};
 use crate::records::users::Scope;
 use crate::replay::ReplayRule;
-use crate::repositories::previews::forget_if_disconnected;
+use crate::repositories::previews::set_repository;
 use crate::repositories::watch::inherit_from;
 use crate::routes::claims::release_claims;
 use crate::routes::domains::check_domain;
@@ -216,8 +216,7 @@ pub(super) fn write_definition(
                 inherit_from(repository, application);
                 repository.watch.changed = index;
             }
-            application.repository = defined.repository;
-            forget_if_disconnected(application);
+            set_repository(application, defined.repository);
         }
     }
 

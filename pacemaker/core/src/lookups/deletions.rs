@@ -5,7 +5,7 @@ use common::id::{ApplicationId, ApplicationName, WorkspaceId};
 use common::manifest::service::BUCKET;
 use common::protocol::Feature;
 
-use crate::lookups::previews::preview_source;
+use crate::lookups::previews::{is_orphan, preview_source};
 use crate::lookups::service_kinds::{self, Source};
 use crate::records::applications::Application;
 use crate::records::definitions::DeletedApplication;
@@ -27,7 +27,10 @@ pub fn deleted_with_name<'a>(
 
 /// True for a managed server, the copy of a rehearsal, and a preview. They cannot be undeleted.
 pub(crate) fn is_created_by_platform(state: &State, application: &Application) -> bool {
-    application.serves.is_some() || application.copy_of.is_some() || preview_source(state, application).is_some()
+    application.serves.is_some()
+        || application.copy_of.is_some()
+        || preview_source(state, application).is_some()
+        || is_orphan(state, application)
 }
 
 /// True if a service is an S3 bucket that stays on its server when the application is deleted.

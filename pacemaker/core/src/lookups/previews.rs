@@ -33,7 +33,13 @@ pub fn original_of<'a>(state: &'a State, application: &Application) -> Option<&'
 pub fn is_disposable(state: &State, application: &Application) -> bool {
     state.supports(Feature::PreviewsWithoutBackups)
         && application.protection.is_none()
-        && original_of(state, application).is_some()
+        && (original_of(state, application).is_some() || is_orphan(state, application))
+}
+
+/// True for a preview or a template whose original was deleted. The leader is about to delete it too.
+pub(crate) fn is_orphan(state: &State, application: &Application) -> bool {
+    let is_tagged = state.workspaces.get(&application.workspace).is_some_and(|own| own.tags.contains_key(PREVIEW_OF));
+    state.supports(Feature::SafePreviews) && is_tagged && preview_source(state, application).is_none()
 }
 
 /// Refuses to copy the data of a preview while it is still the original's.

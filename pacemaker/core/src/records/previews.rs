@@ -7,6 +7,7 @@ use common::digest::Digest;
 use common::forge::Forge;
 use common::id::{InstanceTypeName, VersionNumber};
 use common::previews::{PreviewData, PreviewStatus};
+use common::settings::VariableName;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +81,8 @@ pub struct TemplateInputs {
     pub release: VersionNumber,
     /// A digest of the variables that previews get.
     pub variables: Digest,
+    /// The variables that it gets with production's value.
+    pub shared: BTreeSet<VariableName>,
     /// The origin of the data.
     pub recipe: DataRecipe,
 }

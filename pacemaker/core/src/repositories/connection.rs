@@ -142,10 +142,10 @@ impl LogCommand for ConnectRepository {
                     inherit_from(repository, application);
                 }
                 // Previews that must be removed are still pending.
-                repository.wanted = application.repository.take().map(|before| before.wanted).unwrap_or_default();
+                repository.wanted =
+                    application.repository.as_ref().map(|before| before.wanted.clone()).unwrap_or_default();
             }
-            application.repository = repository;
-            previews::forget_if_disconnected(application);
+            previews::set_repository(application, repository);
         }
 
         Ok(Outcome::Done)
@@ -205,6 +205,8 @@ impl LogCommand for WantFetch {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let requested = change.index();
         let always_looks = change.state.follows(ReplayRule::HeldCommits);
+        // Waiting pull requests must hold up neither production nor the removal of a preview.
+        let is_exempt = change.state.supports(Feature::SafePreviews) && (self.pull_request == BRANCH || self.is_closed);
         let name = change.state.find_application(self.application)?.name.clone();
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|application| application.repository.as_mut()) else {
@@ -222,7 +224,7 @@ impl LogCommand for WantFetch {
         }
 
         let is_new = !repository.wanted.contains_key(&self.pull_request);
-        if is_new && repository.wanted.len() >= PENDING_PULL_REQUESTS_MAX {
+        if is_new && !is_exempt && repository.wanted.len() >= PENDING_PULL_REQUESTS_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!(
                 "{PENDING_PULL_REQUESTS_MAX} pull requests of `{name}` are already waiting: try again later"
             )));

@@ -16,6 +16,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::previews::{Comment, PreviewRecords, PullRequestRecord, Template, TemplateAttempt, TemplateInputs};
+use crate::records::repositories::Repository;
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -112,12 +113,13 @@ impl LogCommand for RecordPullRequest {
         let now = change.now();
         let number = self.pull_request;
         let wanted = change.state.find_application(self.application)?.repository.as_ref().map(|origin| &origin.wanted);
-        // A fetch that ends after its pull request was closed must not revive it.
+        // A fetch that ends after its pull request was closed must not revive it. Only the record of a preview
+        // from format 7, which has no branch, begins without a request.
         let is_wanted = wanted.and_then(|wanted| wanted.get(&number)).is_some_and(|wanted| !wanted.is_closed);
         let records = records_of(change, self.application)?;
 
         match (&self.change, records.pull_requests.get_mut(&number)) {
-            (PullRequestChange::Fetch(fetch), record) if is_wanted || record.is_none() => {
+            (PullRequestChange::Fetch(fetch), record) if is_wanted || (record.is_none() && fetch.branch.is_none()) => {
                 record_fetch(records, number, fetch, now);
             }
             (PullRequestChange::Data(data), Some(record)) => record.data = *data,
@@ -234,12 +236,24 @@ fn records_of<'a>(change: &'a mut Transition<'_>, id: ApplicationId) -> Result<&
     }
 }
 
-/// Forgets the pull requests and templates of an application without a repository. The leader deletes their workspaces.
-pub(crate) fn forget_if_disconnected(application: &mut Application) {
-    if application.repository.is_none() {
-        let records = &mut application.preview_records;
-        records.pull_requests.clear();
-        records.template = None;
-        records.attempt = None;
+/// Gives an application another repository, or none.
+pub(crate) fn set_repository(application: &mut Application, repository: Option<Box<Repository>>) {
+    let records = &mut application.preview_records;
+    match (&application.repository, &repository) {
+        // The leader deletes their workspaces.
+        (_, None) => {
+            records.pull_requests.clear();
+            records.template = None;
+            records.attempt = None;
+        }
+        // The same numbers may mean other pull requests and comments there. The next poll finds out.
+        (Some(old), Some(new)) if old.url != new.url => {
+            for record in records.pull_requests.values_mut() {
+                record.forge = None;
+                record.comment = None;
+            }
+        }
+        (_, Some(_)) => {}
     }
+    application.repository = repository;
 }

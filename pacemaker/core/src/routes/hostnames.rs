@@ -2,10 +2,10 @@
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationName, HostPattern, InstanceTypeName, WorkspaceStub};
+use common::previews;
 use common::rules::tcp;
 
 use crate::records::applications::{Application, Version};
-use crate::routes::preview_hostnames;
 use crate::state::State;
 
 /// The cluster's earlier hostnames, whose names still work.
@@ -81,7 +81,7 @@ pub fn short_hostnames(
     instance_type: &InstanceTypeName,
 ) -> impl Iterator<Item = String> {
     let number = application.preview_records.hostnames.get(instance_type).copied();
-    cluster_hostnames(state).filter_map(move |cluster| Some(preview_hostnames::hostname(number?, cluster)))
+    cluster_hostnames(state).filter_map(move |cluster| Some(previews::hostnames::hostname(number?, cluster)))
 }
 
 /// The generated hostnames that users get to see: the short ones of a preview, and otherwise those of the type.

@@ -18,15 +18,18 @@ use common::repository::{FetchResult, Fetched, ForgeAction};
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, CreateWorkspace, Define, Outcome, Rejection};
+use pacemaker_core::definition::define::Operation;
 use pacemaker_core::definition::invalid;
+use pacemaker_core::lookups::definitions::definition_of;
 use pacemaker_core::lookups::previews::roles::PreviewRole;
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::definitions::Variables;
+use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::previews::DataRecipe;
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::repositories::previews::{PreviewFetch, PullRequestChange};
+use pacemaker_views::definition::compile;
 use pacemaker_views::definition::previews::inheritance::generated_secrets;
-use pacemaker_views::definition::previews::{clone_template, follow_original};
+use pacemaker_views::definition::previews::{clone_template, follow_original, follow_stopped};
 use pacemaker_views::previews::queue::{DueFetch, PREVIEWS_AT_ONCE, due_previews};
 use pacemaker_views::previews::templates::{recipe_of, template_with_data};
 use pacemaker_views::previews::upkeep::{deployment_inputs, record_change};
@@ -147,29 +150,67 @@ impl Repositories {
         self.change_record(due, PullRequestChange::Fetch(progress(due, PreviewStatus::Deploying))).await?;
         let workspace = self.create_workspace(due.application, role).await?;
 
-        let (is_idle, is_new) = self.with_original(due.application, |state, original| {
-            let preview = role.application(state, original);
-            Ok((
-                preview.is_none_or(|preview| preview.busy_with().is_none()),
-                preview.is_none_or(|preview| preview.versions.is_empty()),
-            ))
-        })?;
-        if is_idle {
-            let define =
-                self.with_original(due.application, |state, original| follow_original(state, original.id, &workspace))?;
-            let followed = self.define_and_wait(define, "give the preview its settings").await;
-            match followed {
-                Err(error) if is_new => return Err(error),
-                // The new commit may work where the last one fails.
-                Err(error) => tracing::debug!(%workspace, %error, "could not update a preview before its next commit"),
-                Ok(()) => {}
-            }
-        }
+        let until_idle = |state: &State| {
+            let original = state.applications().get(&due.application);
+            let preview = original.and_then(|original| role.application(state, original));
+            let is_new = preview.is_none_or(|preview| preview.versions.is_empty());
+            preview.is_none_or(|preview| preview.busy_with().is_none()).then_some(is_new)
+        };
+        let is_new = self.context.replica.wait_for(until_idle).await;
+
+        self.follow(due.application, &workspace).await?;
         if is_new {
             self.fill_preview(due).await?;
         }
 
         self.fetch(fetch).await
+    }
+
+    /// Gives a preview the settings of its original. If its release does not work with them, it gets them nevertheless,
+    /// because it must not keep a secret that it was meant to lose.
+    async fn follow(&self, original: ApplicationId, workspace: &WorkspaceStub) -> Result<(), RetryReason> {
+        const ACTION: &str = "give the preview its settings";
+        let define_with = |derive: fn(&State, ApplicationId, &WorkspaceStub) -> Result<Define, Rejection>| {
+            self.with_original(original, |state, _| {
+                let mut define = derive(state, original, workspace)?;
+                if let Some(preview) = state.deployed_to(workspace, &define.application) {
+                    self.add_generated_secrets(preview, &mut define)?;
+                }
+                Ok(define)
+            })
+        };
+
+        let define = define_with(follow_original)?;
+        let was_stopped = define.before.stopped.is_some();
+        match self.define_and_wait(define, ACTION).await {
+            Err(RetryReason::Failed(_)) => self.define_and_wait(define_with(follow_stopped)?, ACTION).await?,
+            followed => return followed,
+        }
+        if was_stopped {
+            return Ok(());
+        }
+
+        let start = self.with_original(original, |state, original| {
+            let preview = state.deployed_to(workspace, &original.name).ok_or_else(|| invalid("the preview is gone"))?;
+            let wanted = Definition { stopped: None, ..definition_of(state, preview) };
+            compile::define(state, workspace, &original.name, wanted, Operation::Edit)
+        })?;
+        self.propose(Command::Define(start)).await.map(drop)
+    }
+
+    /// Gives a new release the secrets that the code of an application generates, unless it has them.
+    fn add_generated_secrets(&self, source: &Application, define: &mut Define) -> Result<(), Rejection> {
+        if define.wanted.variables == define.before.variables && define.before.code.is_some() {
+            return Ok(());
+        }
+
+        for (name, format) in generated_secrets(source) {
+            let value =
+                format.generate(host::random_below).ok_or_else(|| invalid("could not generate random bytes"))?;
+            let sealed = self.context.sealer.seal(&name, &value);
+            define.wanted.variables.entry(name).or_insert(Value::Secret(sealed));
+        }
+        Ok(())
     }
 
     /// Clones the template into a new preview, if previews get data.
@@ -201,16 +242,12 @@ impl Repositories {
         let (template, data) = template_with_data(state, original).ok_or_else(|| {
             invalid(format!("the data for previews could not be prepared: `pm repository show {name}` has the reason"))
         })?;
-        let preview = PreviewRole::PullRequest(due.pull_request).application(state, original);
-        let preview = preview.ok_or_else(|| invalid("the preview was deleted in the meantime"))?;
+        let workspace = PreviewRole::PullRequest(due.pull_request).workspace(state, original);
+        let workspace = workspace.ok_or_else(|| invalid("the name of its workspace is too long"))?;
 
-        let mut generated = Variables::new();
-        for (name, format) in generated_secrets(template) {
-            let value =
-                format.generate(host::random_below).ok_or_else(|| invalid("could not generate random bytes"))?;
-            generated.insert(name.clone(), Value::Secret(self.context.sealer.seal(&name, &value)));
-        }
-        Ok(Some((clone_template(state, preview, template, generated)?, data)))
+        let mut define = clone_template(state, &workspace, template)?;
+        self.add_generated_secrets(template, &mut define)?;
+        Ok(Some((define, data)))
     }
 
     /// Creates the workspace with a role, unless it exists.

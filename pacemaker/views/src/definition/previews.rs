@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use common::api::definitions::Stopped;
 use common::application::{ReleaseSpec, ShellScript, VersionSpec};
-use common::id::{ApplicationId, WorkspaceId, WorkspaceStub};
+use common::id::{ApplicationId, WorkspaceStub};
+use common::manifest::service::PARAMETERS;
 use common::protocol::Feature;
-use common::settings::VariableName;
 use pacemaker_core::command::{Define, Rejection};
 use pacemaker_core::definition::define::Operation;
 use pacemaker_core::definition::invalid;
-use pacemaker_core::definition::operations::{self, add_services, merge, union};
+use pacemaker_core::definition::operations::{self, add_services, union};
 use pacemaker_core::definition::previews::DATA_COMMAND_TIMEOUT;
 use pacemaker_core::instances::progress::is_type_settled;
 use pacemaker_core::lookups::air_gaps;
@@ -22,7 +22,7 @@ use pacemaker_core::lookups::previews;
 use pacemaker_core::lookups::previews::roles::{original_of_template, pull_request_of};
 use pacemaker_core::procedures::rehearsing::release::spec_for_copy;
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::records::definitions::{Code, DataSource, Definition, Variables};
+use pacemaker_core::records::definitions::{Code, DataSource, Definition};
 use pacemaker_core::records::previews::DataRecipe;
 use pacemaker_core::{State, managed_servers};
 
@@ -41,24 +41,21 @@ pub fn outdated_previews(state: &State) -> Vec<(ApplicationId, WorkspaceStub)> {
         }
 
         let wanted = inherited.entry(original.id).or_insert_with(|| inherited_definition(state, original));
-        if preview.followed.as_deref() != Some(wanted) || has_secrets_of_production(state, preview) {
+        if preview.followed.as_deref() != Some(wanted) || has_older_release(state, preview) {
             outdated.extend(managed_servers::stub_of(state, preview.workspace).ok().map(|stub| (original.id, stub)));
         }
     }
     outdated
 }
 
-/// Upgrade from format 7: its previews got the secrets of their original's workspace.
-fn has_secrets_of_production(state: &State, preview: &Application) -> bool {
-    let is_from_production = |version: &Version| {
-        let own = workspace_secret_names(state, preview.workspace);
-        version.workspace_secrets.keys().any(|name| !own.contains(&name))
+/// Upgrade from format 7: its previews did not sleep, and got the secrets of their original's workspace.
+fn has_older_release(state: &State, preview: &Application) -> bool {
+    let own_secrets = state.workspace_records().get(&preview.workspace).map(|workspace| &workspace.secrets);
+    let is_older = |version: &Version| {
+        version.types().any(|spec| spec.sleep.is_none())
+            || version.workspace_secrets.keys().any(|name| own_secrets.is_none_or(|own| !own.contains(name)))
     };
-    state.supports(Feature::SafePreviews) && preview.current_version().is_some_and(is_from_production)
-}
-
-fn workspace_secret_names(state: &State, workspace: WorkspaceId) -> Vec<&VariableName> {
-    state.workspace_records().get(&workspace).into_iter().flat_map(|workspace| &workspace.secrets).collect()
+    state.supports(Feature::SafePreviews) && preview.current_version().is_some_and(is_older)
 }
 
 /// The command that gives a new preview or template the settings of its original, or brings a preview up to date.
@@ -73,47 +70,48 @@ pub fn follow_original(state: &State, original: ApplicationId, workspace: &Works
     let new = inherited_definition(state, original);
 
     let mut wanted = following(present, &old, new.clone());
-    if preview.is_some_and(|preview| has_secrets_of_production(state, preview))
+    // Upgrade from format 7: its previews inherited these services, with production's credentials.
+    wanted.services.retain(|service| service.plugin.as_str() != PARAMETERS || !old.services.contains(service));
+    if preview.is_some_and(|preview| has_older_release(state, preview))
         && let Some(code) = &mut wanted.code
     {
         code.workspace_secrets.clear();
+        compile::fit_to_preview(state, workspace, &mut code.spec);
     }
     compile::define(state, workspace, &original.name, wanted, Operation::Follow(Box::new(new)))
 }
 
-/// Like [`follow_original`], for a template that is built without being started.
+/// Like [`follow_original`], but nothing runs, so the release cannot fail. This suits a template, and a preview that
+/// must lose a variable although it does not work without it.
 ///
 /// # Errors
 /// If the original is gone.
 pub fn follow_stopped(state: &State, original: ApplicationId, workspace: &WorkspaceStub) -> Result<Define, Rejection> {
     let mut define = follow_original(state, original, workspace)?;
     define.wanted.stopped = Some(Stopped::All);
+    if let Some(code) = &mut define.wanted.code {
+        code.spec.release = None;
+    }
     Ok(define)
 }
 
 /// The command that gives a new preview the code and the data of a template, over which its branch is then deployed.
-/// `generated` has new values for the secrets of [`inheritance::generated_secrets`].
 ///
 /// # Errors
 /// If the preview's settings do not fit that code.
-pub fn clone_template(
-    state: &State,
-    preview: &Application,
-    template: &Application,
-    generated: Variables,
-) -> Result<Define, Rejection> {
-    let own = definition_of(state, preview);
+pub fn clone_template(state: &State, workspace: &WorkspaceStub, template: &Application) -> Result<Define, Rejection> {
+    // A preview that inherits nothing does not exist yet.
+    let own = state.deployed_to(workspace, &template.name).map(|preview| definition_of(state, preview));
+    let own = own.unwrap_or_default();
     let of_template = definition_of(state, template);
     let wanted = Definition {
         code: of_template.code,
-        variables: merge(generated, own.variables),
         services: add_services(own.services, of_template.services),
         keep: union(own.keep, of_template.keep),
         ..own
     };
 
-    let workspace = managed_servers::stub_of(state, preview.workspace)?;
-    compile::define(state, &workspace, &preview.name, wanted, Operation::Transfer(DataSource::Template(template.id)))
+    compile::define(state, workspace, &template.name, wanted, Operation::Transfer(DataSource::Template(template.id)))
 }
 
 /// The command that loads the data of a scrubbed copy or an earlier template into a template.

@@ -2,6 +2,7 @@
 
 use common::id::ApplicationId;
 use pacemaker_core::State;
+use pacemaker_core::lookups::previews::roles::{PreviewRole, role_of};
 use pacemaker_core::lookups::rehearsals::is_copy;
 use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::users::Scope;
@@ -11,6 +12,12 @@ pub(crate) fn alert(state: &State, id: ApplicationId, cause: &str, summary: &str
     let application = state.applications().get(&id)?;
     // The failures of a copy are the result of its rehearsal.
     if is_copy(state, application) {
+        return None;
+    }
+
+    // The original gets one alert for a template that fails. The output of a scrubbing may quote real rows.
+    if matches!(role_of(state, application.workspace), Some((_, PreviewRole::Template(_) | PreviewRole::Scrubbing(_))))
+    {
         return None;
     }
 

@@ -30,7 +30,7 @@ use crate::health::condition;
 use crate::instances::explain::overload_advice;
 use crate::network::address_records::problem_of_address_records;
 use crate::notifications::alert::{self, cause_of};
-use crate::notifications::held::{failed_fetch, held_alert};
+use crate::notifications::held::{failed_fetch, failed_template, held_alert};
 use crate::releases::weights;
 use crate::repositories::watch::has_failed;
 
@@ -77,6 +77,7 @@ pub fn alerts(state: &State, now: Timestamp) -> Vec<Alert> {
         alerts.extend(failed_schedules(state, application, now));
         alerts.extend(failed_fetch(state, application));
         alerts.extend(held_alert(state, application));
+        alerts.extend(failed_template(state, application));
         alerts.extend(unreadable_repository(state, application, now));
         alerts.extend(unconfirmed_rollback(state, application));
         alerts.extend(failed_canary(state, application));

@@ -41,6 +41,8 @@ pub fn is_undecided(state: &State, cause: &str, served: &BTreeSet<ApplicationId>
             held_commit(state, application.id).is_some()
                 || repository.is_some_and(|repository| repository.wanted.contains_key(&BRANCH))
         }
+        // The next attempt is under way.
+        "preview-data" => application.preview_records.attempt.as_ref().is_some_and(|attempt| attempt.failure.is_none()),
         // A dead router counts no errors.
         "requests" => {
             !served.contains(&application.id) && state.node_records().keys().any(|node| is_silent(node, Role::Router))

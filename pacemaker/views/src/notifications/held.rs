@@ -10,11 +10,13 @@ use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::notifications::alert::Alert;
 use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::previews::DataRecipe;
 use pacemaker_core::records::repositories::{BRANCH, FetchRecord};
 use pacemaker_core::repositories::commits::is_live;
 
 use crate::definition::rollbacks::rolled_back_release;
 use crate::notifications::alert;
+use crate::previews::templates::recipe_of;
 use crate::repositories::held::held_commit;
 
 /// `repositories::held::held_commit` without the repository's address and errors, which only developers may see.
@@ -112,4 +114,15 @@ fn holding_verdict(application: &Application, fetch: &FetchRecord) -> Option<Ver
 /// The last fetch of the branch that an application is deployed from.
 pub(super) fn last_fetch(application: &Application) -> Option<&FetchRecord> {
     application.repository.as_ref()?.fetches.iter().rfind(|fetch| fetch.pull_request == BRANCH)
+}
+
+/// The alert about data for previews that could not be prepared.
+pub(super) fn failed_template(state: &State, application: &Application) -> Option<Alert> {
+    let attempt = application.preview_records.attempt.as_ref()?;
+    if attempt.failure.is_none() || recipe_of(state, application) == DataRecipe::Empty {
+        return None;
+    }
+
+    let text = format!("`pm repository show {}` has the reason.", state.application_argument(application.id));
+    alert::alert(state, application.id, "preview-data", "the data for previews could not be prepared", &text)
 }

@@ -5,7 +5,9 @@
 use common::api::rehearsals::{ProblemKind, Rehearsal, RehearsalProblem, Verdict};
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::locks::BlockingLock;
 use common::previews::PreviewStatus;
+use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::previews::{DataRecipe, PullRequestRecord};
@@ -107,25 +109,15 @@ fn describe_migrations(state: &State, original: &Application, number: u64, recor
     lines.dedup();
     if let Some(time) = report.release_command {
         lines.push(format!("The release commands took {}.", time.rounded()));
-        lines.push(report.lock.as_ref().map_or_else(
-            || "No lock that blocks visitors was seen.".to_owned(),
-            |lock| {
-                let target = as_text(&lock.target.to_string());
-                format!(
-                    "The longest lock blocked {} to {target} for at least {}.",
-                    lock.blocks,
-                    lock.duration.rounded()
-                )
-            },
-        ));
+        lines.push(describe_lock(report.lock.as_ref()));
     }
 
     let changes = report.migration.iter().flat_map(|effects| &effects.changes);
     lines.extend(changes.map(|change| format!("In {}, {}.", as_code(change.service()), as_text(&change.describe()))));
     if let Some(effects) = report.migration.as_ref().filter(|effects| effects.statements > 0) {
         lines.push(format!(
-            "Of production's {} queries, {} would break.",
-            effects.statements, effects.statements_broken
+            "Queries of production that would break: {} of {}.",
+            effects.statements_broken, effects.statements
         ));
         lines.extend(
             effects
@@ -142,6 +134,14 @@ fn describe_migrations(state: &State, original: &Application, number: u64, recor
         Verdict::Inconclusive => "**Migrations:** the rehearsal against the live release was inconclusive.",
     };
     vec![heading.to_owned(), format!("- {}", lines.join("\n- "))]
+}
+
+fn describe_lock(lock: Option<&BlockingLock>) -> String {
+    let Some(BlockingLock { target, blocks, duration }) = lock else {
+        return "No lock that blocks visitors was seen.".to_owned();
+    };
+    let time = if *duration == Span(0) { "a moment".to_owned() } else { format!("at least {}", duration.rounded()) };
+    format!("The longest lock blocked {blocks} to {} for {time}.", as_text(&target.to_string()))
 }
 
 fn describe_problem(problem: &RehearsalProblem) -> Option<String> {

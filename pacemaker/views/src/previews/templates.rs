@@ -31,7 +31,12 @@ pub fn inputs_of(state: &State, original: &Application) -> Option<TemplateInputs
         return None;
     }
 
-    Some(TemplateInputs { release: current.original(), variables: digest_of_variables(state, original), recipe })
+    Some(TemplateInputs {
+        release: current.original(),
+        variables: digest_of_variables(state, original),
+        shared: original.previews.options.shared.clone(),
+        recipe,
+    })
 }
 
 /// A digest of the variables that previews get.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::api::rehearsals::{ProblemKind, Rehearsal, RehearsalProblem, Verdict};
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::pattern::pattern;
 use common::previews::PreviewStatus;
 use pacemaker_core::command::{Deploy, Deployment, Rejection};
 use pacemaker_core::definition::invalid;
@@ -47,6 +48,7 @@ pub fn due_verdict(state: &State) -> Option<DueVerdict> {
 pub(super) fn is_expected(state: &State, original: &Application, number: u64) -> bool {
     let Some(record) = original.preview_records.pull_requests.get(&number) else { return false };
     matches!(record.status, PreviewStatus::Deployed | PreviewStatus::Failed)
+        && record.commit.is_some()
         && record.rehearsal.is_none()
         && built_release(state, original, number).is_some()
         && templates::template_with_data(state, original).is_some()
@@ -106,7 +108,16 @@ pub fn without_data(report: &Rehearsal) -> Rehearsal {
         message: String::new(),
         output: String::new(),
     });
+
+    // Frameworks write routes and the IDs of users into comments. A long statement may lack either end of one.
+    let comments = pattern!(r"(?s)/\*.*?(\*/|$)|….*\*/|--.*");
+    let mut migration = report.migration.clone();
+    for broken in migration.iter_mut().flat_map(|effects| &mut effects.broken) {
+        broken.statement = comments.replace_all(&broken.statement, "").trim().to_owned();
+    }
+
     Rehearsal {
+        migration,
         pages: Vec::new(),
         refused: Vec::new(),
         untried: Vec::new(),

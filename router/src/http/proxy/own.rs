@@ -4,6 +4,8 @@
 //! Challenges need no stored state: the response follows from the token and the cluster's ACME account.
 
 use common::certificate::CHECK_PATH;
+use common::previews;
+use common::routing_table::API_LABEL;
 use http::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Response, StatusCode};
 use node::tls::wall_clock;
@@ -55,7 +57,12 @@ fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<Res
         format!("{token}.{}", thumbprint?)
     };
 
-    worker.with_table(|table| table.has(prepared.hostname.as_str())).then(|| text(StatusCode::OK, body))
+    // The certificate of a preview is ordered before the preview exists.
+    let name = prepared.hostname.as_str();
+    let api_name = previews::hostnames::parse(name).map(|(_, cluster)| format!("{API_LABEL}.{cluster}"));
+    worker
+        .with_table(|table| table.has(api_name.as_deref().unwrap_or(name)) || table.has(name))
+        .then(|| text(StatusCode::OK, body))
 }
 
 fn is_token(token: &str) -> bool {

@@ -81,9 +81,14 @@ pub fn original_of_template<'a>(state: &'a State, application: &Application) -> 
     }
 }
 
-/// The last template that was completed for an original.
+/// The last template that was completed for an original, unless its package and its cache may contain a secret that is
+/// no longer shared.
 pub fn last_template<'a>(state: &'a State, original: &Application) -> Option<&'a Application> {
-    PreviewRole::Template(original.preview_records.template.as_ref()?.number).application(state, original)
+    let template = original.preview_records.template.as_ref()?;
+    if !template.inputs.shared.is_subset(&original.previews.options.shared) {
+        return None;
+    }
+    PreviewRole::Template(template.number).application(state, original)
 }
 
 /// True for an application that gets production's real data for a scrubbing, and so must have no way out.

@@ -5,7 +5,6 @@ use common::manifest::service::PARAMETERS;
 use pacemaker_core::command::{ChangeWorkspace, Command, Rejection, RejectionCode};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_views::definition::previews::inheritance::lacking_variables;
-use pacemaker_views::definition::previews::outdated_previews;
 
 use super::{DEFAULT, PREVIEW, application, definition, deploy, edit, manifest, requests, run, stub, world_with};
 use crate::world::World;
@@ -74,11 +73,10 @@ fn running_preview_gets_a_test_value_or_a_shared_one_and_loses_it_again() {
 
     set_for_previews(&mut world, "STRIPE", "test");
     edit(&mut world, |wanted| wanted.previews.options.shared = ["STORE".parse().unwrap()].into());
-    assert_eq!(outdated_previews(&world.state).len(), 1);
     assert_eq!(refusal_of_commit(&mut world, &plain()), None);
 
     assert_eq!(Vec::from_iter(definition(&world, PREVIEW).variables.into_values()), [secret(LIVE_URL), secret("test")]);
-    assert!(lacking(&world).is_empty() && outdated_previews(&world.state).is_empty());
+    assert!(lacking(&world).is_empty());
 
     edit(&mut world, |wanted| wanted.previews.options.shared.clear());
     run(&mut world, |world| requests::preview(world));

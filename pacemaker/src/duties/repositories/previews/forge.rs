@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::previews::PreviewStatus;
 use common::repository::ForgeAction;
 use host::Backoff;
 use node::tls::wall_clock;
@@ -37,11 +38,14 @@ pub(super) struct PullRequestPolls {
     repositories: Repositories,
     /// The time of each application's next poll.
     next: Arc<Mutex<BTreeMap<ApplicationId, Instant>>>,
+    /// The commit that a poll has last asked for, by application and pull request. A fetch that fails before it knows
+    /// its commit would otherwise be repeated after each poll.
+    requested: Arc<Mutex<BTreeMap<(ApplicationId, u64), String>>>,
 }
 
 impl PullRequestPolls {
     pub(super) fn new(repositories: Repositories) -> Self {
-        Self { repositories, next: Arc::default() }
+        Self { repositories, next: Arc::default(), requested: Arc::default() }
     }
 
     /// Returns the pause that the forge has asked for.
@@ -69,10 +73,23 @@ impl PullRequestPolls {
                 })
             };
             for request in repositories.with_original(id, missed)? {
-                repositories.propose(Command::WantFetch(request)).await?;
+                let key = (id, request.pull_request);
+                let listed = result.pull_requests.iter().find(|entry| entry.number == request.pull_request);
+                let commit = listed.and_then(|entry| Some(entry.open.as_ref()?.commit.clone()));
+                if commit.is_none() || self.requested.lock().get(&key) != commit.as_ref() {
+                    repositories.propose(Command::WantFetch(request)).await?;
+                    self.requested.lock().extend(commit.map(|commit| (key, commit)));
+                }
             }
         }
         Ok(result.retry_after.map_or(Duration::ZERO, Duration::from_secs).min(PAUSE_MAX))
+    }
+}
+
+fn is_open(original: &Application, number: u64) -> bool {
+    match original.preview_records.pull_requests.get(&number) {
+        Some(record) => record.status != PreviewStatus::Closed,
+        None => original.repository.as_ref().is_some_and(|repository| repository.wanted.contains_key(&number)),
     }
 }
 
@@ -91,6 +108,11 @@ impl Duty for PullRequestPolls {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
+        // A pull request that is closed and reopened gets its preview again.
+        self.requested
+            .lock()
+            .retain(|(id, number), _| state.applications().get(id).is_some_and(|original| is_open(original, *number)));
+
         let now = Instant::now();
         let mut next = self.next.lock();
         let polled = state.applications().values().filter(|original| known_pull_requests(state, original).is_some());

@@ -7,7 +7,7 @@ use common::application::renewal;
 use common::id::{ApplicationId, InstanceId, WorkspaceStub};
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
-use pacemaker_views::definition::previews::{follow_original, outdated_previews};
+use pacemaker_views::definition::previews::outdated_previews;
 use pacemaker_views::previews::upkeep::{due_commands, instances_to_keep_awake};
 use pacemaker_views::routes::table::sleep_of;
 
@@ -36,11 +36,7 @@ impl Duty for OutdatedPreviews {
         let Some((original, workspace)) = task.take() else {
             return AttemptOutcome::Done;
         };
-        let following = async {
-            let define = self.0.with_original(original, |state, _| follow_original(state, original, &workspace))?;
-            self.0.define_and_wait(define, "give the preview its settings").await
-        };
-        let Err(error) = following.await else {
+        let Err(error) = self.0.follow(original, &workspace).await else {
             return AttemptOutcome::Done;
         };
         tracing::warn!(%workspace, %error, "could not update a preview: trying again");
