@@ -7,6 +7,7 @@ files=${scenario%.sh}
 . "$library/network.sh"
 . "$library/servers.sh"
 . "$library/fixtures.sh"
+. "$library/forge.sh"
 . "$library/registry.sh"
 
 # The reader's computer.

@@ -36,7 +36,7 @@ impl Gitea {
             "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\n\
              DISABLE_SSH = true\n\
              [database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n\
-             [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *.localhost,*.test\n"
+             [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *.localhost:*\n"
         );
         fs::create_dir_all(home.join("custom/conf"))?;
         fs::write(home.join("custom/conf/app.ini"), settings)?;

@@ -21,7 +21,7 @@ async fn shop(dev: &DevProcess, plugin: &str) -> Result<(Forge, Hook)> {
     fs::write(forge.work_tree().join("manifest.yml"), manifest)?;
     forge.push("main", "with a database").await?;
 
-    let hook = connect(dev, &forge, &["--pull-requests"]).await?;
+    let hook = connect(dev, &forge, &["--pull-requests", "--public-previews"]).await?;
     forge.push("idea", "an idea").await?;
     Ok((forge, hook))
 }

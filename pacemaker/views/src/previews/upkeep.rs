@@ -82,7 +82,9 @@ fn adoption(state: &State, preview: &Application) -> Option<((ApplicationId, u64
 fn surplus_previews(original: &Application) -> Vec<u64> {
     let is_pending = |number| original.repository.as_ref().is_some_and(|origin| origin.wanted.contains_key(number));
     let records = original.preview_records.pull_requests.iter();
-    let mut live: Vec<_> = records.filter(|(_, record)| record.status.has_preview()).collect();
+    // Upgrade from format 7: its previews have no branch until their next push, and the upgrade must not delete them.
+    let is_counted = |record: &PullRequestRecord| record.status.has_preview() && record.branch.is_some();
+    let mut live: Vec<_> = records.filter(|(_, record)| is_counted(record)).collect();
     live.sort_by_key(|(number, record)| Reverse((is_pending(number), record.used, **number)));
 
     let limit = usize::try_from(original.previews.options.limit_or_default()).unwrap_or(usize::MAX);

@@ -109,6 +109,20 @@ fn preview_that_was_used_longest_ago_goes_at_the_limit_and_its_comment_has_the_w
 }
 
 #[test]
+fn preview_from_before_the_upgrade_does_not_go_at_the_limit_but_expires() {
+    use PreviewStatus::{Deployed, Expired};
+    let mut world = connected_world();
+    edit(&mut world, |wanted| wanted.previews.options.limit = Some(1));
+    run(&mut world, |world| requests::preview(world));
+    assert_eq!(statuses_after(&mut world, Span(0)), [Deployed]);
+
+    push(&mut world, 8, "a");
+
+    assert_eq!(statuses_after(&mut world, Span(0)), [Deployed, Deployed]);
+    assert_eq!(statuses_after(&mut world, WEEK), [Expired, Expired]);
+}
+
+#[test]
 fn preview_expires_after_a_week_although_its_commit_is_fetched_again() {
     let mut world = connected_world();
     push(&mut world, 7, "a");
