@@ -110,15 +110,16 @@ fn preview_that_was_used_longest_ago_goes_at_the_limit_and_its_comment_has_the_w
 
 #[test]
 fn preview_from_before_the_upgrade_does_not_go_at_the_limit_but_expires() {
-    use PreviewStatus::{Deployed, Expired};
+    use PreviewStatus::{Deployed, Expired, Failed};
     let mut world = connected_world();
     edit(&mut world, |wanted| wanted.previews.options.limit = Some(1));
     run(&mut world, |world| requests::preview(world));
-    assert_eq!(statuses_after(&mut world, Span(0)), [Deployed]);
+    // It has no release.
+    assert_eq!(statuses_after(&mut world, Span(0)), [Failed]);
 
     push(&mut world, 8, "a");
 
-    assert_eq!(statuses_after(&mut world, Span(0)), [Deployed, Deployed]);
+    assert_eq!(statuses_after(&mut world, Span(0)), [Failed, Deployed]);
     assert_eq!(statuses_after(&mut world, WEEK), [Expired, Expired]);
 }
 
