@@ -19,7 +19,7 @@ from measuring import MEGABYTE, BenchmarkError, Results, log, run
 PRODUCTION = "web.shop.default.localhost"
 SCRUB = "python manage.py shell --command 'import urls; urls.anonymize()'"
 # The first preview makes the base, and the others are cloned from it.
-PREVIEWS = 4
+PREVIEWS = 3
 WAITING_PULL_REQUESTS = 20
 VISIT_DELAY_SECONDS = 0.05
 PAGE_TIMEOUT_SECONDS = 600
@@ -110,25 +110,28 @@ class Shop:
     def measure_previews(self) -> None:
         for number in range(1, PREVIEWS + 1):
             self.forge.push(f"idea-{number}", f"idea {number}")
+            used_before = self.results.used_bytes()
             with self.results.measure(f"preview {number}", f"preview {number}, from its webhook to its page"):
                 self.open_pull_request(number)
-                self.wait_for_page(f"web.shop.shop-pr-{number}.localhost", f"idea {number}")
+                start = self.wait_for_page(f"web.shop.shop-pr-{number}.localhost", f"idea {number}")
+            log(f"the application's own start took at most {start:.1f} s")
 
             with self.results.measure(f"verdict {number}", f"preview {number}, from its page to its verdict"):
                 wait_for("the verdict", self.has_all_verdicts)
-            wait_for("the end of all jobs", lambda: " running " not in self.pm("job", "list"))
+            self.wait_until_quiet()
+            self.results.wait_for_idle_disks()
+            growth = self.results.used_bytes() - used_before
+            self.results.add_figure(f"preview {number}, the disk afterwards", f"{growth // MEGABYTE:,} MB")
             self.log_jobs(f"shop-pr-{number}")
 
     def has_all_verdicts(self) -> bool:
         return all(preview.get("verdict") for preview in self.previews()["pull_requests"])
 
     def log_jobs(self, workspace: str) -> None:
-        """Shows which part of the time is the project's own."""
+        """Shows the steps, and with them the part of the time that is the project's own."""
         for line in reversed(self.pm("job", "list").splitlines()):
             if line.endswith(workspace):
-                log(line)
-                if "repository of" in line:
-                    log(self.pm("job", "follow", line.split()[0]))
+                log(self.pm("job", "show", line.split()[0]) if "repository of" in line else line)
 
     def measure_sleep(self) -> None:
         number = PREVIEWS + 1
@@ -160,11 +163,14 @@ class Shop:
         self.results.add_figure(f"a push to production, {label}", f"{time.monotonic() - started:.1f} s")
 
     def wait_until_quiet(self) -> None:
-        """Each push makes a new template, which must not fall into the next measurement."""
-        wait_for("the next template", lambda: not self.previews().get("is_refreshing"))
+        """Keeps the template that follows a push, and the deletion of copies, out of the next measurement."""
         wait_for("the end of all jobs", lambda: " running " not in self.pm("job", "list"))
+        wait_for("the next template", lambda: not self.previews().get("is_refreshing"))
 
     def measure_pushes(self) -> None:
+        # The first edit of an application is slower than later ones.
+        self.measure_push("the first one")
+        self.wait_until_quiet()
         self.measure_push("on an idle machine")
         self.wait_until_quiet()
 
@@ -184,3 +190,4 @@ class Shop:
             self.open_pull_request(number)
         self.wait_for_page(f"web.shop.shop-pr-{numbers[0]}.localhost", f"idea {numbers[0]}")
         self.measure_push(f"next to {WAITING_PULL_REQUESTS} pull requests")
+        self.pm("repository", "disconnect", "shop")
