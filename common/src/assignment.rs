@@ -248,6 +248,8 @@ pub struct Subject {
     /// If the package is a source with parts: for each part, the time that its files get instead of `deployed`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub part_times: Vec<Timestamp>,
+    /// For a preview, a template or a rehearsal of a template: their original. They may copy each other's parts.
+    pub preview_of: Option<ApplicationId>,
 }
 
 impl Subject {

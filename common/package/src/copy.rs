@@ -65,7 +65,7 @@ pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32
     directory.set_permissions(metadata.permissions())
 }
 
-fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
+pub(super) fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
     let no_follow = i32::try_from(OFlags::NOFOLLOW.bits()).map_err(io::Error::other)?;
     let source = OpenOptions::new().read(true).custom_flags(no_follow).open(from)?;
     let metadata = source.metadata()?;

@@ -46,5 +46,6 @@ pub use parts::{KnownParts, PackedParts};
 pub use sensitive::SensitiveContent;
 #[cfg(target_os = "linux")]
 pub use unpack::{
-    ArchiveKind, Assembly, ImageTree, Owners, Sharing, UnpackError, UnpackSummary, assemble, extract, unpack,
+    ArchiveKind, Assembly, ImageTree, Owners, Sharing, UnpackError, UnpackSummary, assemble, copy_extracted, extract,
+    unpack,
 };

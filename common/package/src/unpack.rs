@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime};
 
 use archive::{Archive, EntryKind};
 pub use assembly::{Assembly, Sharing, assemble};
-pub use extracted::{ArchiveKind, extract};
+pub use extracted::{ArchiveKind, copy_extracted, extract};
 use host::remove_if_present;
 pub use layer::{ImageTree, Owners};
 use layout::Layout;

@@ -8,11 +8,13 @@
 //! its final name is complete. Nothing ever runs in it, because instances get copies, or links below their own layer. A
 //! killed heart leaves a partial download, which is resumed, or a partial tree, which is removed.
 //!
-//! The parts of a package take the same path (`parts`), and `release` makes trees of both.
+//! The parts of a package take the same path (`parts`), and `release` makes trees of both. Previews may skip the
+//! download (`previews`).
 
 mod cache;
 mod download;
 mod parts;
+mod previews;
 mod release;
 
 use std::collections::{BTreeSet, HashMap};
@@ -34,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::parts::Extraction;
+use self::previews::PreviewPart;
 use super::layers;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::failure::{failure, failure_of};
@@ -73,6 +76,8 @@ pub(crate) struct Packages {
     eviction_lock: Mutex<()>,
     /// Held while adding to the record of the parts that a package uses.
     uses_lock: Mutex<()>,
+    /// The parts that previews have needed since the heart started, by the names of their directories.
+    preview_parts: Mutex<HashMap<Digest, PreviewPart>>,
     /// True once the disk has failed to write something.
     unflushed: AtomicBool,
 }
@@ -144,6 +149,7 @@ impl Packages {
             low_space_lock: Mutex::default(),
             eviction_lock: Mutex::default(),
             uses_lock: Mutex::default(),
+            preview_parts: Mutex::default(),
             unflushed: AtomicBool::new(false),
         })
     }
@@ -226,7 +232,7 @@ impl Packages {
     async fn fetch(self: &Arc<Self>, fetch: &Fetch, outcome: &watch::Sender<Outcome>) -> Result<(), Failure> {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         // Another fetch may have ended just before this one began.
-        if self.tree(&fetch.name).is_dir() {
+        if self.tree(&fetch.name).is_dir() || self.copy_from_other_preview(fetch).await {
             return Ok(());
         }
         self.free_space_for(fetch).await?;

@@ -164,6 +164,7 @@ fn subject() -> Subject {
         deployed: None,
         files_of: None,
         part_times: Vec::new(),
+        preview_of: None,
     }
 }
 

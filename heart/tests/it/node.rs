@@ -382,6 +382,7 @@ pub(crate) fn subject() -> Subject {
         deployed: None,
         files_of: None,
         part_times: Vec::new(),
+        preview_of: None,
     }
 }
 

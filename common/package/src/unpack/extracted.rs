@@ -7,16 +7,16 @@
 //! No path of the archive becomes a path here, so nothing needs checking until a tree is made from the index. All links
 //! to a file share its metadata, so an archive is extracted separately for each owner.
 
-use std::fs::{File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{AtFlags, Mode, OFlags, linkat, openat};
 
-use super::super::copy::copy_content;
+use super::super::copy::{copy_content, copy_file};
 use super::super::pack::NO_TIME;
 use super::archive::{Archive, Entry, EntryKind, EntryOwner};
 use super::{BLOCK_BYTES, EntryMetadata, Limits, Owners, UnpackError, UnpackSummary, create_or_remove, stream};
@@ -71,6 +71,24 @@ pub fn extract(
         };
         extract_into(archive, destination, kind, limits)
     })
+}
+
+/// Copies an extracted part to the new directory `destination`, as if it had been extracted for another owner. The files
+/// share their blocks if the file system supports it.
+///
+/// # Errors
+/// If something is unreadable or unwritable. The caller must remove what was copied so far.
+pub fn copy_extracted(source: &Path, destination: &Path, owner: Option<u32>) -> io::Result<()> {
+    // A file without a time still has none afterwards.
+    let no_time = SystemTime::UNIX_EPOCH + Duration::from_secs(NO_TIME);
+
+    fs::create_dir(destination)?;
+    for entry in fs::read_dir(source)? {
+        let name = entry?.file_name();
+        let owner = if name == INDEX { None } else { owner };
+        copy_file(&source.join(&name), &destination.join(&name), no_time, owner)?;
+    }
+    Ok(())
 }
 
 fn extract_into(

@@ -75,8 +75,11 @@ impl Shared {
     ) -> Result<Packed, Failure> {
         let archives = directory.root().join("parts");
         let record = self.directories.known_parts(assigned.subject.application_id);
-        // Without the record, all parts are packed.
-        let path = record.clone();
+        // Without a record, all parts are packed. A preview begins with that of its template.
+        let path = match assigned.preview.and_then(|preview| preview.first_cache) {
+            Some(template) if !record.exists() => self.directories.known_parts(template),
+            Some(_) | None => record.clone(),
+        };
         let known: KnownParts = host::blocking(move || records::read(&path)).await.unwrap_or_default();
 
         let mut packed = pack_parts(&contents, archives.clone(), known).await?;

@@ -250,6 +250,7 @@ impl Packages {
         remove_if_present(&trash)?;
         fs::rename(self.directories.package(digest), &trash)?;
         drop(leases);
+        self.preview_parts.lock().remove(digest);
         remove_if_present(&trash)
     }
 

@@ -6,6 +6,7 @@
 //! packages/<name>/{tree, part, application}          `tree` is what `package::extract` wrote
 //! ```
 //! A name is derived from the application, so applications share no files, and cannot tell whether another has the same.
+//! Only the previews of one application copy each other's parts.
 
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
@@ -50,9 +51,22 @@ impl Extraction {
         directory: &Path,
         limits: &Limits,
     ) -> Result<UnpackSummary, UnusablePackage> {
-        fs::write(directory.join(PART_FILE), "")?;
-        fs::write(directory.join(OWNER_FILE), self.application.0.to_string())?;
+        self.mark(directory)?;
         Ok(package::extract(archive, &directory.join(TREE), self.kind, limits)?)
+    }
+
+    /// Fills the directory of a part from the tree of the same part, which was extracted for another owner. Blocks.
+    pub(super) fn copy(&self, tree: &Path, directory: &Path) -> io::Result<()> {
+        let ArchiveKind::Part { owner, .. } = self.kind else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        self.mark(directory)?;
+        package::copy_extracted(tree, &directory.join(TREE), owner)
+    }
+
+    fn mark(&self, directory: &Path) -> io::Result<()> {
+        fs::write(directory.join(PART_FILE), "")?;
+        fs::write(directory.join(OWNER_FILE), self.application.0.to_string())
     }
 }
 
@@ -81,6 +95,7 @@ impl Packages {
         let times = release.subject.part_times.iter().copied().map(Some).chain(std::iter::repeat(None));
         let fetches: Vec<Fetch> =
             list.parts.iter().zip(times).map(|(part, time)| fetch_of(part, release, time)).collect();
+        self.note_preview_parts(&release.subject, &fetches);
 
         let packages = Arc::clone(self);
         let package = digest.clone();

@@ -69,6 +69,27 @@ async fn releases_of_one_application_share_a_part_that_no_instance_can_change() 
     eventually("only the other application has parts", || (stored_parts(&node) == 2).then_some(()), String::new).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn previews_of_one_original_copy_a_part_that_none_of_them_can_change() {
+    let node = layered_node().await;
+
+    let mut instances = Vec::new();
+    for (original, application, number) in [(2, 6, 1), (2, 7, 2), (3, 8, 3)] {
+        let mut preview = release(&node, application, number);
+        preview.subject.part_times.clear();
+        preview.subject.preview_of = Some(ApplicationId(original));
+        instances.push(preview);
+        node.pacemaker.assign_instances(instances.clone());
+        wait_for_output(&node, number, &format!("shared {number}\ndone")).await;
+    }
+
+    let [first, second] = [1, 2].map(|instance| library_of(&node, instance));
+    let own_code = node.instance_directory(2).join("tree/code").metadata().unwrap();
+    assert_ne!(first.ino(), second.ino());
+    assert_eq!((second.mode() & 0o777, second.uid()), (0o644, own_code.uid()));
+    assert_eq!(node.pacemaker.memory().downloads[&Digest::of(&library())], 2, "once for each original");
+}
+
 mod full {
     use super::*;
 

@@ -25,7 +25,7 @@ use pacemaker_core::definition::previews;
 use pacemaker_core::instances::leases::needs_lease;
 use pacemaker_core::limits::BUILD_TIMEOUT;
 use pacemaker_core::lookups::previews::original_of;
-use pacemaker_core::lookups::previews::roles::last_template;
+use pacemaker_core::lookups::previews::roles::{last_template, previewed_original};
 use pacemaker_core::lookups::{air_gaps, confinement};
 use pacemaker_core::procedures::rehearsing::release::release_for_build;
 use pacemaker_core::records::applications::{Application, TypeRef, Version};
@@ -389,6 +389,7 @@ fn subject(state: &State, application: &Application, version: &Version) -> Optio
         deployed: Some(origin.unwrap_or(version).created),
         files_of: origin.map(|origin| origin.id),
         part_times: if is_source { origin.unwrap_or(version).part_times.clone() } else { Vec::new() },
+        preview_of: previewed_original(state, application).map(|original| original.id),
     })
 }
 

@@ -66,6 +66,7 @@ pub fn task(
             deployed: None,
             files_of: None,
             part_times: Vec::new(),
+            preview_of: None,
         },
         instance_type,
         package: PackageReference::empty(),

@@ -81,6 +81,16 @@ pub fn original_of_template<'a>(state: &'a State, application: &Application) -> 
     }
 }
 
+/// The original of a preview, of a template, or of the copy in which a template is rehearsed. None of them has anything
+/// of production's that the others may not have.
+pub fn previewed_original<'a>(state: &'a State, application: &Application) -> Option<&'a Application> {
+    let rehearsed = application.copy_of.and_then(|id| state.applications.get(&id)).unwrap_or(application);
+    match role_of(state, rehearsed.workspace)? {
+        (original, PreviewRole::PullRequest(_) | PreviewRole::Template(_)) => Some(original),
+        (_, PreviewRole::Scrubbing(_)) => None,
+    }
+}
+
 /// The last template that was completed for an original, unless its package and its cache may contain a secret that is
 /// no longer shared.
 pub fn last_template<'a>(state: &'a State, original: &Application) -> Option<&'a Application> {
