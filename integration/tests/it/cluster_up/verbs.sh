@@ -247,7 +247,7 @@ leave() {
 
 every_verb_has_run() {
     local verb missing=
-    local needs_linux='dev|agent|cluster init|cluster recover|service force-primary'
+    local needs_linux='dev|agent|cluster init|cluster recover|node room|service force-primary'
     while read -r verb; do
         grep -qE "^$verb( |$)" verbs || missing+="pm $verb; "
     done < <(sed -nE 's/^- `pm ([a-z -]*[a-z])( [<[].*)?`: .*/\1/p' "$reference" | grep -vxE "$needs_linux")
