@@ -3,6 +3,7 @@
 //! This module is pure: the pacemaker seals and opens the secrets.
 
 pub mod addresses;
+pub mod inheritance;
 pub mod references;
 mod templates;
 

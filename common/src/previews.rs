@@ -1,7 +1,6 @@
 //! The options of an application's previews, and what becomes of a pull request.
 
 pub mod hostnames;
-pub mod variables;
 
 use std::collections::BTreeSet;
 

@@ -20,6 +20,7 @@ pub mod managed_servers;
 pub mod migrations;
 pub mod missing_software;
 pub mod plans;
+pub mod preview_data;
 pub mod previews;
 pub mod rehearsals;
 pub mod releases;

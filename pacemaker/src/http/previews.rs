@@ -13,7 +13,7 @@ use pacemaker_core::definition::define::Operation;
 use pacemaker_core::definition::{invalid, variable_name};
 use pacemaker_core::lookups::air_gaps::check_nodes;
 use pacemaker_core::lookups::definitions::definition_of;
-use pacemaker_core::lookups::previews::files::stored_paths;
+use pacemaker_core::lookups::preview_data::stored_paths;
 use pacemaker_core::lookups::scopes::deployment_scope;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::definitions::Previews;

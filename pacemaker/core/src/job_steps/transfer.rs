@@ -15,7 +15,7 @@ use crate::definition::{invalid, previews, schedules, stopping};
 use crate::job_steps::settle;
 use crate::jobs::lifecycle::end_and_undo;
 use crate::log_command::LogCommand as _;
-use crate::lookups::previews::files;
+use crate::lookups::preview_data;
 use crate::lookups::{backups, service_kinds};
 use crate::records::applications::Application;
 use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
@@ -137,10 +137,10 @@ fn copy_data(change: &mut Transition<'_>, id: ApplicationId, transfer: &mut Data
 fn services_to_copy(state: &State, target: &Application, source: &Application, kind: DataSource) -> Vec<ServiceName> {
     match kind {
         DataSource::Previewed(_) if target.is_air_gapped => {
-            files::scrubbed_services(state, source, &source.previews.options.files)
+            preview_data::scrubbed_services(state, source, &source.previews.options.files)
         }
         DataSource::Scrubbed(_) | DataSource::Template(_) => {
-            let mut services = files::cloned_services(state, source);
+            let mut services = preview_data::cloned_services(state, source);
             services.retain(|name| target.current_services().any(|service| service.name == *name));
             services
         }

@@ -1,6 +1,5 @@
 //! The original and the home workspace of a preview, and the private servers that run in a stopped application.
 
-pub mod files;
 pub mod roles;
 
 use common::api::definitions::Stopped;

@@ -5,7 +5,7 @@ use common::previews::PreviewData;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
-use pacemaker_core::lookups::previews::files::scrubbed_services;
+use pacemaker_core::lookups::preview_data::scrubbed_services;
 use pacemaker_core::lookups::previews::roles::{PreviewRole, last_template};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::previews::{DataRecipe, PullRequestRecord, Template, TemplateInputs};

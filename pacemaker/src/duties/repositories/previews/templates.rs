@@ -19,7 +19,7 @@ use pacemaker_core::command::{Command, OrderBackup, Rejection, RejectionCode, Se
 use pacemaker_core::data::backups::BackupTask;
 use pacemaker_core::definition::invalid;
 use pacemaker_core::definition::transfer::check_order_ended;
-use pacemaker_core::lookups::previews::files::{cloned_services, stored_paths};
+use pacemaker_core::lookups::preview_data::{cloned_services, stored_paths};
 use pacemaker_core::lookups::previews::roles::PreviewRole;
 use pacemaker_core::lookups::service_kinds::is_copied_as_files;
 use pacemaker_core::records::applications::Application;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::credentials::inheritance::{OwnNames, value_for_previews};
 use common::manifest::service::PARAMETERS;
-use common::previews::variables::{OwnNames, value_for_previews};
 use common::secret::SecretFormat;
 use pacemaker_core::State;
 use pacemaker_core::definition::operations::{merge, merge_variables, previewed};
