@@ -60,6 +60,7 @@ async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Previews
 
 fn change_options(previews: &mut Previews, request: &PreviewsRequest) -> Result<(), Rejection> {
     let command_of = |text: &String| Some(text.clone()).filter(|command| !command.trim().is_empty());
+    let had_scrub = previews.scrub.is_some();
     let options = &mut previews.options;
 
     match (request.scrub.as_ref().map(command_of), request.seed.as_ref().map(command_of)) {
@@ -80,6 +81,10 @@ fn change_options(previews: &mut Previews, request: &PreviewsRequest) -> Result<
     }
     if let Some(files) = &request.files {
         options.files = files.iter().map(|path| path.trim().to_owned()).filter(|path| !path.is_empty()).collect();
+    }
+    // An operator has named the files for one command, so a later command does not get them unasked.
+    if had_scrub && previews.scrub.is_none() {
+        options.files.clear();
     }
     options.limit = request.limit.or(options.limit);
     options.expiry = request.expiry.or(options.expiry);

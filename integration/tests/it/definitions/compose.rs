@@ -152,15 +152,17 @@ async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The repository has no `.env`, and the registry no `latest`.
+/// The repository has no `.env`, and the registry no `latest`. The values from `.env` are secrets.
 async fn preview(shop: &Driver<'_>, forge: &Forge) -> Result<()> {
     forge.push("main", "the shop").await?;
+    pm(shop, "repository previews shop --share DB_VERSION").await?;
 
-    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed", "db").await?;
+    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed", "db,uploads").await?;
 
-    assert_eq!(state(shop, PREVIEW, ["order", "kept"]).await?, ["scrubbed", "photo"]);
+    assert_eq!(state(shop, PREVIEW, ["order", "kept", "token"]).await?, ["scrubbed", "photo", ""]);
     assert_eq!(state(shop, DOMAIN, ["order", "token"]).await?, ["42", "hidden-second"]);
     assert_eq!(variable(shop, "db", "VERSION").await?, "15");
+    pm(shop, "repository previews shop --unset DB_VERSION").await?;
     end_previews(shop).await
 }
 

@@ -29,9 +29,10 @@ pub(super) async fn add(page: Page, visitor: &Visitor, app: &ApplicationPage, vi
         (table(&["Pull request", "State", "Last used", "Data", "Migrations", ""], &rows, "No pull request is open."))
         p .hint {
             "There are at most " (view.limit) ", and each is removed after " (view.expiry) " without a push or a visit. "
+            @if let Some(command) = &document.preview_scrub { "Production's data is scrubbed by " code { (command) } ". " }
             @match view.data {
                 Some(data) => { "New previews get data that was " (describe_data(data)) "." }
-                None => "New previews start without data.",
+                None => "There is no data for new previews.",
             }
             @if view.is_refreshing { " A new template is being made." }
         }
