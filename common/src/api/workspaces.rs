@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Endpoint, Json, NoQuery};
+use super::comparison::CONFIRMS_HEADER;
+use super::{Endpoint, Json, NoQuery, RequestHeader};
 use crate::id::WorkspaceStub;
 use crate::rights::UserRole;
 use crate::secret::Secret;
@@ -29,6 +30,7 @@ pub const DELETE: Endpoint<WorkspaceStub, NoQuery, (), ()> = Endpoint::delete(
     "delete the workspace",
     "Delete a workspace that has no applications",
 )
+.headers(&[RequestHeader { name: CONFIRMS_HEADER, is_required: false }])
 .role(UserRole::Operator);
 
 /// Show the limits of a workspace, and what its applications use.

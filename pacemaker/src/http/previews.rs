@@ -129,7 +129,8 @@ fn check_names(state: &State, application: &Application, define: &Define) -> Res
     let is_kept = |path| define.wanted.code.as_ref().is_some_and(|code| !stored_paths(&code.spec, [path]).is_empty());
     if let Some(path) = wanted.files.difference(&before.files).find(|path| !is_kept(path)) {
         return Err(invalid(format!(
-            "`{path:.100}` is not in a kept path, a volume or a directory service: `pm keep {name}` lists the kept paths"
+            "`{path:.100}` is not in a kept path, a volume or a directory service: `pm keep {name}` lists the kept \
+             paths, and a volume is named by its path in the image, such as `/data`"
         )));
     }
 

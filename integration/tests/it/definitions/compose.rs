@@ -157,7 +157,7 @@ async fn preview(shop: &Driver<'_>, forge: &Forge) -> Result<()> {
     forge.push("main", "the shop").await?;
     pm(shop, "repository previews shop --share DB_VERSION").await?;
 
-    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed", "db,uploads").await?;
+    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed", "db,/uploads").await?;
 
     assert_eq!(state(shop, PREVIEW, ["order", "kept", "token"]).await?, ["scrubbed", "photo", ""]);
     assert_eq!(state(shop, DOMAIN, ["order", "token"]).await?, ["42", "hidden-second"]);

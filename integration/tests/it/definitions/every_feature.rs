@@ -176,11 +176,13 @@ async fn preview(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
         std::fs::copy(source.path().join(name), forge.work_tree().join(name))?;
     }
     forge.push("main", "the shop").await?;
+    pm_line(shop.dev, "repository previews shop TOKEN=test").await?;
 
     preview_with_data(shop.dev, &forge, "printf scrubbed > uploads/photo", "uploads").await?;
 
     let state = visit(shop, PREVIEW, "/state").await?;
-    assert_eq!([&state["order"], &state["kept"]], ["42", "scrubbed"]);
+    assert_eq!([&state["order"], &state["kept"], &state["token"]], ["42", "scrubbed", "test"]);
+    pm_line(shop.dev, "repository previews shop --unset TOKEN").await?;
     end_previews(shop).await
 }
 

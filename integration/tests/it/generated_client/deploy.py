@@ -103,4 +103,7 @@ assert isinstance(refused, models.Problem), refused
 finished(delete_application.sync(application.id, client=client, idempotency_key=new_key()))
 gone = get_application.sync(application.id, client=client)
 assert gone.code == "application_not_found", gone
-assert delete_workspace.sync_detailed("trial", client=client, idempotency_key=new_key()).status_code == 204
+# The deleted application could still be brought back.
+assert delete_workspace.sync("trial", client=client, idempotency_key=new_key()).code == "consent_required"
+deleted = delete_workspace.sync_detailed("trial", client=client, idempotency_key=new_key(), pm_confirms="yes")
+assert deleted.status_code == 204, deleted
