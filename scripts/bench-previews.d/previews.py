@@ -48,6 +48,11 @@ class Shop:
         self.forge = forge
         self.results = results
 
+        # A production with an archive makes no backup before its release commands, so this one must not either.
+        manifest = forge.directory / "shop/manifest.yml"
+        self.pm("init", str(manifest.parent))
+        manifest.write_text(manifest.read_text().replace("\napplication:\n", "\napplication:\n  backup_first: false\n"))
+
         forge.push("main", "open")
         cluster.pm(["cluster", "isolate", "open", f"127.0.0.1:{forge.port}"]).require()
         options = ["--user", USER, "--pull-requests", "--public-previews", "--poll=false", "--format=json"]
