@@ -159,6 +159,9 @@ age_reads_a_mariadb_with_the_new_passphrase() {
 
     { echo 'DROP TABLE notes; DROP FUNCTION with_suffix;' && cat backup; } | pm service shell blog db
     pm service shell blog db <<<'SELECT with_suffix(note) FROM notes;' | grep marker-row-mariadb
+
+    # The server is lost next. Its last saved state could be from the middle of this first deployment.
+    pm cluster backup --bucket --skip-services
 }
 
 lines_restore_everything() {
