@@ -49,6 +49,8 @@ open_pull_request notes 'Add notes to orders'
 show 'pm repository show' --until 'pr-1 +deployed'
 show 'pm repository previews' --input sk_test_guide
 show 'pm repository previews'
+eventually prints 'their data +scrubbed' pm repository show shop
+eventually prints 'pr-1 .* passed' pm repository show shop
 
 cp -r "$sources/releases/dropped_column/." .
 open_pull_request coupons 'Remove coupons'
