@@ -1,7 +1,7 @@
 """The operations on an application's services and their backups."""
 
 from operation import call, command, request
-from steps import export, import_export, note_time
+from steps import export, import_export, note_time, wait_for_databases
 
 NEW = {"needs_new_application": True}
 BACK_UP = "pm service backup $application db"
@@ -31,7 +31,7 @@ SERVICES = [
     request(
         "PUT ~/services/{service}/standby",
         '{"wanted": true}',
-        finish=[call("PUT ~/services/{service}/standby", '{"wanted": false}')],
+        finish=[call("PUT ~/services/{service}/standby", '{"wanted": false}'), wait_for_databases],
     ),
     request(
         "PUT ~/services/{service}/standby/takeover", '{"automatic": false}', refusal="PostgreSQL has no such choice"

@@ -8,7 +8,7 @@ import tarfile
 import time
 from collections.abc import Callable
 
-from application import NUMBERS, Application, Step
+from application import NUMBERS, RECOVERY_SECONDS, Application, Step
 from cluster import JudgeError, Outcome, wait_until
 from operation import call
 
@@ -144,6 +144,12 @@ def note_time(application: Application) -> Outcome:
 
 def wait_for_jobs(application: Application) -> Outcome:
     application.wait_for_jobs()
+    return DONE
+
+
+def wait_for_databases(application: Application) -> Outcome:
+    """A database that is restarting looks empty. If it stays so, the trial reports the loss."""
+    wait_until(lambda: not application.incomplete_stores("/services"), RECOVERY_SECONDS)
     return DONE
 
 
