@@ -226,7 +226,13 @@ async fn preview_sleeps_with_its_worker_despite_its_cron_and_a_visitor_wakes_bot
         are_asleep([false, false]).await
     })
     .await?;
-    wait_for_previews(&dev, "the visit is recorded", |previews| previews.pull_requests[0].used > used).await?;
+    // A single visit is too short to be told from the deployment, because this preview sleeps after five seconds.
+    eventually("the visits are recorded", || async {
+        page(&dev, number, "/").await.ok()?;
+        let previews = wait_for_previews(&dev, "it is listed", |_| true).await.ok()?;
+        (previews.pull_requests[0].used > used).then_some(())
+    })
+    .await?;
     dev.mark_passed();
     Ok(())
 }

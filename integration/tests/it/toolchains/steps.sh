@@ -110,7 +110,8 @@ unknown_version_is_refused() {
 
 new_application_falls_back() {
     node_project blog
-    pm deploy blog | has 'notice: using the Node.js of the nodes'
+    # A supported Node.js of this machine is chosen without a notice, and an older one only as a fallback.
+    pm deploy blog
     pm status blog | grep -E '^tool +Node.js .* of the nodes'
     visit blog | has v
     with_database shop ', extensions: [citext]'
