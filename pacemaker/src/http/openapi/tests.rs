@@ -86,7 +86,7 @@ fn upload_headers_and_name_parameters_are_documented_correctly() {
     let reference = workspace[0]["schema"]["$ref"].as_str().unwrap();
     let schema = DOCUMENT.pointer(reference.trim_start_matches('#')).unwrap();
     assert_eq!(schema["type"], "string");
-    assert_eq!(workspace[1]["name"], "Idempotency-Key");
+    assert_eq!([&workspace[1]["name"], &workspace[2]["name"]], ["PM-Confirms", "Idempotency-Key"]);
     assert_eq!(required_names, ["digest", "Upload-Offset", "Upload-Length"]);
     for status in ["202", "409"] {
         let headers = &upload["responses"][status]["headers"];
