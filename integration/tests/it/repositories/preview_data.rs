@@ -226,7 +226,7 @@ async fn preview_sleeps_with_its_worker_despite_its_cron_and_a_visitor_wakes_bot
         are_asleep([false, false]).await
     })
     .await?;
-    // A single visit is too short to be told from the deployment, because this preview sleeps after five seconds.
+    // Keep visiting: this preview sleeps after five seconds, so the cluster may not notice a single visit.
     eventually("the visits are recorded", || async {
         page(&dev, number, "/").await.ok()?;
         let previews = wait_for_previews(&dev, "it is listed", |_| true).await.ok()?;
