@@ -22,6 +22,7 @@ mod logs;
 mod membership;
 mod moves;
 mod notifications;
+mod overload;
 mod pacemakers;
 mod packages;
 mod partition;

@@ -3,7 +3,9 @@
 //! The `visitor` sends orders all the time, and the `witness` hears of every upload, job and cron run. After each
 //! event, the `ledger` compares that with the shop's data and with the event's promises. The events are in
 //! `lost_server` and `lost_cluster`, and their commands in `steps.sh`. A broken promise does not end the test.
+//! `cut_links` gives the same shop a network that fails by halves.
 
+mod cut_links;
 mod ledger;
 mod lost_cluster;
 mod lost_server;

@@ -26,6 +26,12 @@ pub(super) struct Stored {
     pub(super) setting: String,
 }
 
+impl Stored {
+    pub(super) fn has_upload_of_each_row(&self) -> bool {
+        self.rows.is_subset(&self.uploads)
+    }
+}
+
 /// The time whose writes a service may lose: from its announced copy until its old machine has stopped writing.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LossWindow {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use common::time::Timestamp;
+use futures_util::future::join_all;
 use integration::{Connection, HttpResponse, eventually, lasts};
 use node::tls::wall_clock;
 use serde::de::DeserializeOwned;
@@ -22,6 +23,10 @@ const ORDER_INTERVAL: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer than the shop waits for its services, so that their errors arrive.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The interval of a load balancer's health checks, and their timeout, as in `packaging/haproxy.cfg`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The failed checks after which that balancer stops using a router.
+const FAILED_CHECKS_MAX: u32 = 2;
 
 #[derive(Clone, Debug)]
 pub(super) struct Order {
@@ -66,6 +71,11 @@ impl Visitor {
         self.routers.send_replace(routers);
     }
 
+    /// Like a load balancer, uses only the routers that pass their health checks from now on.
+    pub(super) fn use_healthy_routers(&self, routers: Vec<SocketAddr>) {
+        tokio::spawn(check_health(routers, self.routers.clone()));
+    }
+
     /// Waits until this many new orders were acknowledged, and all orders before them have ended. Returns the orders up
     /// to there.
     pub(super) async fn await_orders(&self, count: usize) -> Result<Vec<Order>> {
@@ -92,6 +102,25 @@ impl Visitor {
         ensure!(response.status == 200, "{path}: {} {}", response.status, response.text());
         Ok(serde_json::from_slice(&response.body)?)
     }
+}
+
+async fn check_health(routers: Vec<SocketAddr>, healthy: watch::Sender<Vec<SocketAddr>>) {
+    let mut failure_counts = vec![0; routers.len()];
+    loop {
+        let checks = join_all(routers.iter().map(|router| timeout(CHECK_INTERVAL, is_healthy(*router))));
+        let (results, ()) = tokio::join!(checks, lasts(CHECK_INTERVAL));
+        for (count, result) in failure_counts.iter_mut().zip(results) {
+            *count = if result == Ok(true) { 0 } else { *count + 1 };
+        }
+
+        let passing = routers.iter().zip(&failure_counts).filter(|(_, count)| **count < FAILED_CHECKS_MAX);
+        healthy.send_replace(passing.map(|(router, _)| *router).collect());
+    }
+}
+
+async fn is_healthy(router: SocketAddr) -> bool {
+    let response = async { Connection::open(router).await?.get("balancer.test", "/healthz").await };
+    response.await.is_ok_and(|response| response.status == 200)
 }
 
 async fn send_orders(routers: watch::Receiver<Vec<SocketAddr>>, orders: Arc<watch::Sender<Vec<Order>>>) {
